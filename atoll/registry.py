@@ -137,6 +137,7 @@ AGENTS: Mapping[str, Sequence[str]] = MappingProxyType(
     {
         "compute": ("compute", "compute.drives", "compute.nvram"),
         "net": ("net",),
+        "operator": ("control.exposures",),
         "volume": ("volume.reports", "volume.bytes"),
     }
 )

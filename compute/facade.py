@@ -62,7 +62,6 @@ class Compute(TransactionRunner[Transaction]):
         cloud: the cloud's id.
         metadata_key: signs the metadata service's session tokens.
         console_keys: sign the URLs of consoles.
-        authority_key: signs the certificates of x509 key pairs.
         bundle_key: decrypts the keys of EC2 bundles.
         nvram_sealer: encrypts servers' UEFI variables and TPM state.
         operations: calls other services' APIs on behalf of a user.
@@ -82,7 +81,7 @@ class Compute(TransactionRunner[Transaction]):
         purpose = "tokens with which guests ask for metadata"
         self.metadata_key = _derive(first, purpose)
         self.console_keys = Derived(secret, lambda version: _derive(version, purpose))
-        self.authority_key = _derive(first, "certificate authority of key pairs")
+        self._secret = secret
         sealer = Sealer(secret, "atoll 2026 key of bundles", context.world.random)
         self.bundle_key = BundleKey(context.database, sealer, context.world.threads)
         self.nvram_sealer = Sealer(secret, "atoll 2026 NVRAM of servers", context.world.random)
@@ -95,6 +94,11 @@ class Compute(TransactionRunner[Transaction]):
         self._context = context
         self._opened_s, self._has_heard = trio.current_time(), trio.Event()
         self.contact = ReportMonitor(self.now_ms())
+
+    @property
+    def authority_key(self) -> bytes:
+        """Signs the certificates of x509 key pairs. It changes when a key rotation ends."""
+        return _derive(versions_of(self._secret).accepted[0], "certificate authority of key pairs")
 
     def new_transaction(self, connection: Connection, caller: Caller) -> Transaction:
         """Return a transaction on a connection."""

@@ -103,6 +103,7 @@ async def _open(context: ServiceContext) -> AsyncIterator[Identity]:
         await provide_login(identity, key.access_key, key.secret_key, first, context.world.random)
         rotation = key_rotation.KeyRotation(identity, secret, first_passwords)
         context.duties.add("identity.keys", rotation.run_once, interval_s=key_rotation.INTERVAL_S)
+        context.exposures.append(lambda: identity.read(key_rotation.kept_credentials))
         identity.save = context.save_tables
         yield identity
 

@@ -49,6 +49,7 @@ from orchestration.facade import Clients, Orchestration
 from orchestration.model import SCHEMA
 from orchestration.model import stacks as table
 from orchestration.service import stacks as kept
+from orchestration.service.exposures import signal_urls
 from orchestration.service.restoration import after_restore
 from orchestration.service.software import purge as purge_software
 
@@ -152,6 +153,7 @@ def _guest_url(context: ServiceContext) -> str:
 async def _open(context: ServiceContext) -> AsyncIterator[Orchestration]:
     """Start the service and its engine."""
     state = stacks_of(context)
+    context.exposures.append(lambda: state.read(signal_urls))
     async with trio.open_nursery() as nursery:
         runner = Runner(state, context.holder)
         nursery.start_soon(runner.run)

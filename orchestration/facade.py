@@ -10,11 +10,10 @@ from typing import Concatenate, Final, ParamSpec, TypeVar
 from weakref import WeakValueDictionary
 
 import trio
-from blake3 import blake3
 from sqlalchemy import Connection
 
 from atoll.aws.regions import Region
-from atoll.cluster_secret import Secret, versions_of
+from atoll.cluster_secret import Secret
 from atoll.config import Config
 from atoll.gil import yielding
 from atoll.sealer import Sealer
@@ -24,10 +23,10 @@ from atoll.sql.transaction import SYSTEM, Caller
 from atoll.web.operations import Operations
 from atoll.world import World, wall_ms
 from identity.facade import Identity
+from orchestration.service.signal_keys import SignalKeys
 from orchestration.service.transaction import SEALED_CONTEXT, Transaction
 from orchestration.template.values import derived
 
-_SIGNAL_CONTEXT: Final = "atoll 2026 addresses at which stacks take signals"
 _SIGNAL_URL: Final = re.compile(
     r"https?://[\w.:\[\]-]+/orchestration(/v1/signals/([\w-]+)/([0-9a-f]+))", re.ASCII
 )
@@ -62,6 +61,7 @@ class _Runner(TransactionRunner[Transaction]):
         super().__init__(database)
         self._world = world
         self._sealer = Sealer(secret, SEALED_CONTEXT, world.random)
+        self.signal_keys = SignalKeys(secret)
         self._wake = wake
 
     def new_transaction(self, connection: Connection, caller: Caller) -> Transaction:
@@ -71,6 +71,7 @@ class _Runner(TransactionRunner[Transaction]):
             now_ms=wall_ms(self._world.clock),
             caller=caller,
             sealer=self._sealer,
+            bind_id=self.signal_keys.bind,
         )
 
     def committed(self, tx: Transaction) -> None:
@@ -100,8 +101,7 @@ class Orchestration:
         self.config = config
         self.url = url
         self._runner = _Runner(database, world, secret, self.wake)
-        first = versions_of(secret).known[0]  # guests and alarms keep their signal URLs for good
-        self._signal_key = blake3(first, derive_key_context=_SIGNAL_CONTEXT).digest()
+        self._code = self._runner.signal_keys.code
         self._stale: set[str] = set()
         self._wake_up = trio.Event()
         # More threads would only compete with the event loop for the GIL.
@@ -178,6 +178,3 @@ class Orchestration:
     def is_signal_code(self, resource_id: str, code: str) -> bool:
         """Return whether the signature in a signal URL is valid for the resource."""
         return hmac.compare_digest(code.encode(), self._code(resource_id).encode())
-
-    def _code(self, resource_id: str) -> str:
-        return blake3(resource_id.encode(), key=self._signal_key).hexdigest(16)

@@ -60,6 +60,11 @@ def runs_agent(config: Config, service: str) -> bool:
     return bool(config[BusSettings].host) and has_other_hosts(config)
 
 
+def has_bus(config: Config, data: Path, world: World) -> bool:
+    """Return whether `open_agent_bus` has anything to connect to."""
+    return bool(config[BusSettings].url or _homes(config, data, world))
+
+
 def write_credentials(config: Config, data: Path, world: World) -> None:
     """Write the credentials with which this machine's agents authenticate, if services run."""
     if config[BusSettings].url or not _homes(config, data, world):

@@ -11,6 +11,7 @@ import trio
 from sqlalchemy import Connection, Executable
 from starlette.requests import Request
 
+from atoll.bus import Body, Message
 from atoll.catalog import Place
 from atoll.config import Config, ServerSettings
 from atoll.control.addresses import (
@@ -24,6 +25,7 @@ from atoll.control.chassis import Chassis
 from atoll.control.location import has_moving_url
 from atoll.control.settings import ControlSettings
 from atoll.data_folder import DataFolder
+from atoll.exposures import ADDRESS, LISTED_MAX, ExposureSource
 from atoll.failures import UnauthenticatedError
 from atoll.object_store import ObjectStore
 from atoll.outbox import deliver_outbox
@@ -64,7 +66,7 @@ async def open_services(
     catalog = tuple(_catalog(chassis, services, urls, config))
     opened: dict[str, Any] = {}
     counted: list[tuple[Database, Mapping[str, Executable]]] = []
-    gate = _Gate(services, opened)
+    gate, exposures = _Gate(services, opened), list[ExposureSource]()
     rules = _follow_rules(context, services)
     async with AsyncExitStack() as stack:
         apps: dict[str, ServiceApp[Any]] = {}
@@ -105,6 +107,7 @@ async def open_services(
                 node_urls=chassis.node_urls,
                 has_moving_url=has_moving_url(config, world.disk, context.data),
                 save_tables=partial(_save, saver, services, opened, name),
+                exposures=exposures,
             )
             if tables is not None:
                 counted.append((tables, service.counts))
@@ -119,7 +122,7 @@ async def open_services(
                 audit=chassis.audit,
                 login_path=gate.login_path,
             )
-        async with _background(chassis, services, opened):
+        async with _background(chassis, services, opened, exposures):
             yield apps
 
 
@@ -169,7 +172,10 @@ def _follow_rules(context: RoleContext, services: Mapping[str, Service[Any]]) ->
 
 @asynccontextmanager
 async def _background(
-    chassis: Chassis, services: Mapping[str, Service[Any]], opened: Mapping[str, Any]
+    chassis: Chassis,
+    services: Mapping[str, Service[Any]],
+    opened: Mapping[str, Any],
+    exposures: Sequence[ExposureSource],
 ) -> AsyncIterator[None]:
     """Run background duties and answer agents while all services are open."""
     async with trio.open_nursery() as nursery:
@@ -184,10 +190,16 @@ async def _background(
                 )
             for address, answer in service.agents.items():
                 await nursery.start(chassis.bus.serve, address, partial(answer, opened[name]))
+        await nursery.start(chassis.bus.serve, ADDRESS, partial(_list_exposures, exposures))
         nursery.start_soon(chassis.duties.run)
         await chassis.commit_log.wait_for_start()
         yield
         nursery.cancel_scope.cancel()
+
+
+async def _list_exposures(sources: Sequence[ExposureSource], _request: Message) -> Body:
+    rows = [list(exposure) for source in sources for exposure in await source()]
+    return {"exposures": rows[:LISTED_MAX], "omitted": len(rows[LISTED_MAX:])}
 
 
 async def _purge(

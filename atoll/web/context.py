@@ -13,6 +13,7 @@ from atoll.bus import Bus
 from atoll.catalog import NodeUrls, Place
 from atoll.config import Config
 from atoll.errors import RefusedError
+from atoll.exposures import ExposureSource
 from atoll.locks import Locks, NamedLocks
 from atoll.object_store import ObjectStore
 from atoll.reconciler import Duties
@@ -63,6 +64,7 @@ class ServiceContext:
         node_urls: `Host` header → addresses of each other node that forwards to this one; it grows.
         has_moving_url: whether URLs that were stored earlier may name another node than `urls`.
         save_tables: returns once the store has this service's commits, even without a commit log.
+        exposures: a service appends what lists the credentials that a key rotation keeps.
     """
 
     config: Config
@@ -88,6 +90,7 @@ class ServiceContext:
     node_urls: Mapping[str, NodeUrls] = field(default_factory=dict)
     has_moving_url: bool = False
     save_tables: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
+    exposures: list[ExposureSource] = field(default_factory=list)
 
     @property
     def database(self) -> Database:

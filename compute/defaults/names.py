@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import count, takewhile
 from pathlib import Path
 
 from atoll.host.requirements import ARTIFACTS
@@ -21,6 +22,12 @@ def ssh_config(data: Path) -> Path:
     return data / "ssh_config"
 
 
-def ssh_key(data: Path) -> Path:
-    """Return the path of the default key pair's private key, given the data folder."""
-    return data / "id_ed25519"
+def ssh_key(data: Path, rotation: int = 0) -> Path:
+    """Return the path of the default private key, or of the one that a rotation has replaced."""
+    return data / (f"id_ed25519.{rotation}" if rotation else "id_ed25519")
+
+
+def former_ssh_keys(data: Path) -> list[Path]:
+    """Return the original key and then the latest ones first: servers allow only a few attempts."""
+    paths = list(takewhile(Path.exists, (ssh_key(data, number) for number in count(1))))
+    return paths[:1] + paths[:0:-1]

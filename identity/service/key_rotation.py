@@ -10,10 +10,12 @@ from collections.abc import Callable
 import trio
 
 from atoll.cluster_secret import Secret, versions_of
+from atoll.exposures import Exposure
 from atoll.reconciler import Report
 from identity.credentials.passwords import FOR_MACHINES, hash_secret, is_secret
 from identity.defaults import DEFAULT_DOMAIN_ID, Passwords
 from identity.driver.interface import User
+from identity.model.delegation import credentials
 from identity.roster.tokens import retirement_id
 from identity.service import tokens, users
 from identity.service.transaction import Transaction
@@ -56,6 +58,14 @@ class KeyRotation:
         matches = (is_secret(one, user.passwords[-1].hash) for one in former)
         if await trio.to_thread.run_sync(any, matches):
             await self._identity.write(_set_password, user, password)
+
+
+def kept_credentials(tx: Transaction) -> list[Exposure]:
+    """Return EC2 credentials, TOTP secrets and the like. Of other secrets there are only hashes."""
+    return [
+        Exposure("credential", f"{row['id']} ({row['type']}) of user {row['user_id']}")
+        for row in tx.where(credentials)
+    ]
 
 
 def _first_user(tx: Transaction, name: str) -> User | None:

@@ -187,7 +187,7 @@ def _create(
 ) -> None:
     left = definition.inputs.things.get(step.name, {})
     row = {
-        "id": tx.new_id(),
+        "id": tx.bind_id(tx.new_id()),
         "stack_id": stack["id"],
         "name": step.name,
         "type": definition.resources[step.name].type,

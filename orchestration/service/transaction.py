@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -18,10 +19,12 @@ class Transaction(transaction.Transaction):
 
     Attributes:
         sealer: encrypts values that may contain secrets.
+        bind_id: see `orchestration.service.signal_keys.SignalKeys.bind`.
         stale: ids of the stacks that the engine must process after the commit.
     """
 
     sealer: Sealer
+    bind_id: Callable[[str], str] = str
     stale: set[str] = field(default_factory=set)
 
     def seal(self, value: Any, about: str) -> bytes:

@@ -1,4 +1,4 @@
-"""``atoll cluster restart``, which joins the other commands of ``atoll cluster``."""
+"""``atoll cluster restart`` and ``rotate-keys``, which join the group's other commands."""
 
 from __future__ import annotations
 
@@ -8,6 +8,9 @@ import click
 
 from atoll.commands import data_option
 from storage.administration.recovery_cli import cluster_group
+from storage.administration.rotation_cli import rotate_keys
+
+cluster_group.add_command(rotate_keys)
 
 
 @cluster_group.command()

@@ -14,7 +14,7 @@ from storage.fleet.host_cli import host
 from storage.fleet.keys_cli import backup_keys, restore_keys
 from storage.fleet.membership_cli import address as change_address
 from storage.fleet.membership_cli import leave, maintenance, remove, rename
-from storage.fleet.rotation_cli import fetch_keys, rotate_keys
+from storage.fleet.rotation_cli import fetch_keys
 
 
 @click.group("cluster")
@@ -27,7 +27,7 @@ def node_group() -> None:
     """Add, remove, name and maintain the nodes of a cluster, or let one start at boot."""
 
 
-for _command in (backup_keys, init, restore_keys, rotate_keys, token):
+for _command in (backup_keys, init, restore_keys, token):
     cluster_group.add_command(_command)
 for _command in (change_address, fetch_keys, host, join, leave, maintenance, remove, rename):
     node_group.add_command(_command)

@@ -11,7 +11,7 @@ from storage.model.reserved import DIRECTORIES
 from storage.model.sites import Subject
 from storage.s3.iam.directory_format import decode
 
-_SECRET_SUFFIXES: Final = ("temp-url-key", "temp-url-key-2", "sync-key")
+SECRET_SUFFIXES: Final = ("temp-url-key", "temp-url-key-2", "sync-key")
 _HIDDEN: Final = "(secret)"
 
 
@@ -36,7 +36,7 @@ def _redacted(value: Any) -> object:
         value = value._asdict()
     if isinstance(value, Mapping):
         return {
-            name: _HIDDEN if item and name.endswith(_SECRET_SUFFIXES) else _redacted(item)
+            name: _HIDDEN if item and name.endswith(SECRET_SUFFIXES) else _redacted(item)
             for name, item in value.items()
         }
     if isinstance(value, list | tuple):

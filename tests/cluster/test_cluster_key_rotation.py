@@ -145,7 +145,9 @@ def test_the_page(tmp_path):
         one.atoll("control", "move", "three")  # the worst case: it has to lose the services too
         active_of(machines)
         with serving_clients(member), ending_credentials(member):
-            reader.follow("Replace the keys")
+            for output in reader.follow("Replace the keys"):
+                assert "SSH key: server web" in output
+                assert "incomplete" not in output
         assert one.atoll(*boot).split()[0] == boot_id
         assert sorted(member.role_pids()) == pids
 

@@ -111,6 +111,7 @@ async def test_a_key_rotation_spares_only_the_sessions_of_guests(site, tmp_path,
         fields = json.loads(await Guest(site).read("meta-data/iam/security-credentials/web"))
         return fields["AccessKeyId"], fields["SecretAccessKey"], fields["Token"]
 
+    monkeypatch.setattr(site.aws.cloud.engine.world.clock, "wall_ns", WORLD.clock.wall_ns)
     await site.role("web", "ec2", allow("ec2:DescribeRegions"))
     launch = {"ImageId": await site.ec2.image(), "MinCount": 1, "MaxCount": 1}
     reply = await site.ec2.do("run_instances", IamInstanceProfile={"Name": "web"}, **launch)

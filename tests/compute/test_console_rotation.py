@@ -1,14 +1,12 @@
-"""A rotation of the cluster's keys ends the URLs of consoles."""
+"""A rotation of the cluster's keys ends the URLs of consoles, and the authority of key pairs."""
 
 import pytest
 
-from atoll import cluster_secret
-from atoll.cluster import update_cluster
 from compute.console.proxy import Proxy
 from compute.console.tokens import console_url
 from compute.driver.interface import Console
 from tests.compute.nova import nova
-from tests.rotation import WORLD, advance
+from tests.rotation import WORLD, rotate_secret
 
 pytestmark = pytest.mark.slow
 
@@ -20,10 +18,11 @@ async def test_a_rotation_ends_console_urls(tmp_path, monkeypatch):
         key, now_s = cloud.compute.console_keys.current, cloud.compute.now_s()
         return console_url(key, "http://cloud", console, SERVER, now_s).partition("=")[2]
 
-    monkeypatch.setattr(cluster_secret, "REREAD_S", 0)
     async with nova(tmp_path) as cloud:
         proxy, console = Proxy(cloud.compute, WORLD, None, None), Console.SERIAL
         assert proxy.check(token := new_token(), console)
-        update_cluster(WORLD.disk, tmp_path, lambda cluster: advance(cluster, 3))
+        authority_key = cloud.compute.authority_key
+        rotate_secret(tmp_path, monkeypatch)
+        assert cloud.compute.authority_key != authority_key
         assert not proxy.check(token, console)
         assert proxy.check(new_token(), console)

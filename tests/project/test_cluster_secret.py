@@ -12,7 +12,6 @@ READERS = {
     "storage/node/joining.py",
     "storage/node/rotation_steps.py",
     # The security model lists their keys as unchanged.
-    "compute/defaults/first_start.py",
     "metering/cli/offline.py",
     "metering/declaration.py",
 }

@@ -164,6 +164,33 @@ def test_the_older_release_opens_the_copy_of_its_tables(nodes):
     run(node, "control", "renew")
 
 
+def test_keys_rotate_only_after_the_upgrade(nodes):
+    def check_refusals(reason):
+        for command in ("cluster rotate-keys --yes", "encryption rotate", "encryption retire"):
+            assert reason in run(one, *command.split(), status=2)
+        assert [read_cluster(real_world().disk, node.folder.root) for node in (one, two)] == [
+            keys
+        ] * 2
+
+    one, two, *_ = nodes
+    one.program = two.program = PROGRAMS["0.3.0"]
+    run(two, *found(one), "--address", free_address(), "--devices", "0")
+    two.start(*FLAGS)
+    keys, name = read_cluster(real_world().disk, one.folder.root), {"Bucket": "abc", "Key": "a"}
+    switch(one, ATOLL)
+    check_refusals("0.3.0")
+    stored.client(one, "s3").create_bucket(Bucket="abc")
+    stored.client(one, "s3").put_object(**name, Body=b"data", ServerSideEncryption="AES256")
+    assert stored.client(two, "s3").get_object(**name)["Body"].read() == b"data"
+    stored.client(two, "s3").put_object(**name, Body=b"older", ServerSideEncryption="AES256")
+    switch(two, ATOLL)
+    check_refusals("upgrade finish")
+    finish(one)
+    for command in ("cluster rotate-keys --yes", "encryption rotate", "encryption retire"):
+        assert "incomplete" not in run(two, *command.split())
+    assert stored.client(one, "s3").get_object(**name)["Body"].read() == b"older"
+
+
 def is_whole(node):
     fleet = node.fleet()
     is_up = [device["state"] for device in fleet["devices"]] == ["up"] * 3

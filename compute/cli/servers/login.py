@@ -17,6 +17,7 @@ from atoll.up.shell import install_first
 from compute.cli.servers.cloud import Cloud, address_of
 from compute.cli.servers.inputs import Notify
 from compute.cli.servers.keys import Key, local_keys
+from compute.defaults.names import FIRST_KEY_PAIR, former_ssh_keys, ssh_key
 
 USER: Final = "login_user"
 """The item of a server's metadata that names the user to log in as."""
@@ -121,9 +122,11 @@ async def ssh_command(
         "ConnectionAttempts": "10",  # it may be rebooting
         **({"IdentityFile": _quoted(key.path), "IdentitiesOnly": "yes"} if key else {}),
     }
+    former = former_ssh_keys(data) if key and key.path == ssh_key(data).absolute() else []
     return [
         "ssh",
         *(f"-o{name}={value}" for name, value in options.items()),
+        *(f"-oIdentityFile={_quoted(path.absolute())}" for path in former),
         "-l",
         user,
         "--",
@@ -136,7 +139,9 @@ async def _key_of(cloud: Cloud, server: Resource, data: Path) -> Key | None:
     name = server["key_name"]
     pairs = [pair for pair in await cloud.key_pairs() if pair["name"] == name]
     keys = (key for key in local_keys(data) if key.pair_in(pairs) or key.pair_name == name)
-    return next(keys, None)
+    # A node that has not run the services since a key rotation has only the former default key.
+    defaults = (key for key in local_keys(data) if key.path == ssh_key(data).absolute())
+    return next(keys, None) or (next(defaults, None) if name == FIRST_KEY_PAIR else None)
 
 
 async def _image_user(cloud: Cloud, server: Resource) -> str:
