@@ -59,3 +59,13 @@ async def renew(
                 await database.write(load(schema.restored))
     async with open_database(SCHEMA, settings, data, world) as database:
         return await database.write(begin_epoch, max(int(wall_s(world.clock)), above + 1), reason)
+
+
+async def record_recovery(data: Path, world: World) -> None:
+    """Tell the services whose files are in a folder that nodes were given up."""
+    files = world.disk.entries(data / FOLDER)
+    for _, path in SERVICES.values():
+        schema: Schema | None = load(path).schema
+        if schema is not None and schema.recovered and f"{schema.name}.sqlite" in files:
+            async with open_database(schema, DatabaseSettings(), data, world) as database:
+                await database.write(load(schema.recovered))

@@ -24,12 +24,14 @@ class Schema:
             ``downgrade()``, in Alembic's operations.
         restored: dotted path of a function ``def work(connection)`` that is called on tables
             restored from a copy, if any.
+        recovered: the same, after `atoll cluster recover` has given up nodes.
     """
 
     name: str
     metadata: MetaData
     migrations: str
     restored: str = ""
+    recovered: str = ""
 
     def __post_init__(self) -> None:
         """Add the table that every service has."""

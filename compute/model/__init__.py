@@ -351,4 +351,6 @@ bundle_keys = Table(
 )
 """At most one row: the private key that decrypts the keys of bundles."""
 
-SCHEMA = Schema("compute", METADATA, "compute.migrations")
+SCHEMA = Schema(
+    "compute", METADATA, "compute.migrations", recovered="compute.service.hosts.hosts:presume_lost"
+)

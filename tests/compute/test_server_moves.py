@@ -412,3 +412,14 @@ async def test_reports_to_other_control_processes_count_as_contact(server: Serve
         agent.cancel()
     await compute.write(SYSTEM, hosts.change, "b", heard_ms=compute.now_ms() - 5000)
     assert (await duties.watch(compute))["stranded"] == 1
+
+
+async def test_a_recovery_evacuates_a_majority_of_the_hosts(server: Server) -> None:
+    compute = server.cloud.compute
+    for name in server.cloud.hosts:
+        await server.silence(name)
+    assert await compute.read(SYSTEM, evacuate_saga.stranded) == []
+    await compute.database.write(hosts.presume_lost)
+    assert await compute.read(SYSTEM, evacuate_saga.stranded) == [server.id]
+    await compute.write(SYSTEM, hosts.change, "a", heard_ms=compute.now_ms())
+    assert await compute.read(SYSTEM, evacuate_saga.stranded) == []

@@ -27,7 +27,7 @@ from atoll.control.backups.newest import clear, fetch_newest
 from atoll.control.backups.repository import Copy, Repository, time_of
 from atoll.control.commit_log import CommitLog
 from atoll.control.commit_log.lineage import read_lineage
-from atoll.control.epoch import renew
+from atoll.control.epoch import record_recovery, renew
 from atoll.control.failover.handover import suspend_services
 from atoll.control.location import (
     FILE_NAME,
@@ -183,6 +183,8 @@ async def _replace_tables(
         report = [*format_report(differences), f"to undo this restore: {undo}"]
         await trio.sleep(1)  # so that no later copy has the same time in seconds
     epoch = await renew(DatabaseSettings(), site.staged, world, reason, above=above)
+    if salvages:
+        await record_recovery(site.staged, world)
     if await log.publish(site.staged / FOLDER, epoch):
         clear(world.disk, site.staged / FOLDER)
     else:

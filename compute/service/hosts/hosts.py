@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from sqlalchemy import ColumnElement, func, select
+from sqlalchemy import ColumnElement, Connection, func, select, update
 
 from atoll.agent import liveness
 from atoll.features import Announcement
@@ -18,6 +18,8 @@ from compute.service.transaction import Transaction
 
 HOSTS, TOMBSTONES = model.hosts, model.tombstones
 ZONE = "nova"
+LOST_MS = 0
+"""The `heard_ms` of a host that has not reported since the cluster was recovered."""
 _OUTAGE_MS = liveness.OUTAGE_S * 1000
 
 
@@ -50,6 +52,11 @@ def is_up(tx: Transaction) -> ColumnElement[bool]:
     """Return the SQL condition for hosts that reported recently and are not forced down."""
     since_ms = tx.now_ms - tx.excused_ms - liveness.COMPUTE.down_ms
     return (HOSTS.c.heard_ms >= since_ms) & ~HOSTS.c.is_forced_down
+
+
+def presume_lost(connection: Connection) -> None:
+    """Mark all hosts as lost; the survivors' next reports undo that."""
+    connection.execute(update(HOSTS).values(heard_ms=LOST_MS))
 
 
 def last_report_ms(tx: Transaction) -> int:

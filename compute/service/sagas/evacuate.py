@@ -64,11 +64,15 @@ def stranded(tx: Transaction, *conditions: ColumnElement[bool]) -> list[str]:
     """Return the ids of the servers to evacuate automatically, because their hosts are down.
 
     If more than half of the hosts are down, none are returned: the control process is probably the
-    one that is cut off. Hosts that are disabled or forced down are left to the operator.
+    one that is cut off. That does not apply to hosts that a recovery of the cluster has given up.
+    Hosts that are disabled or forced down are left to the operator.
     """
     watched = select(HOSTS.c.name).where(HOSTS.c.is_enabled, ~HOSTS.c.is_forced_down)
     silent = watched.where(~hosts.is_up(tx))
-    if not 0 < 2 * tx.count(silent) <= tx.count(watched):
+    is_lost = HOSTS.c.heard_ms == hosts.LOST_MS
+    if 2 * tx.count(silent.where(~is_lost)) > tx.count(watched.where(~is_lost)):
+        silent = watched.where(is_lost)
+    if not tx.count(silent):
         return []
     rows = tx.where(
         SERVERS, SERVERS.c.host.in_(silent), _is_due(tx), *conditions, power=Power.ON.value
