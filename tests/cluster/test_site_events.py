@@ -230,6 +230,26 @@ def test_a_node_returns_after_the_tombstones_have_expired(tmp_path):
     page.follow("The cluster goes on without it")
 
 
+def test_a_survivor_without_tables_names_the_one_that_has_them(tmp_path):
+    settings = f'[control]\nservices = ["identity"]\n{QUICK}'
+    shells = {name: local_shell(tmp_path / name, settings) for name in "abcd"}
+    first, second, *lost = shells.values()
+    token = must(first, "atoll cluster init --name a --address 127.0.0.1").split()[-1]
+    must(first, "atoll up --detach")
+    for number, name in enumerate("bcd", 2):
+        flags = f"--no-standby --name {name} --address 127.0.0.{number}"
+        must(shells[name], f"atoll node join {token} {flags}")
+    for shell in (second, *lost):
+        must(shell, "atoll up --detach")
+    eventually(first, """atoll status --json | grep '"stage": "rest"'""")
+    must(first, "atoll identity project create kept")
+    for shell in lost:
+        must(shell, "atoll down")
+    assert "node a has a newer copy" in second.run("atoll cluster recover --yes")[1]
+    must(first, "atoll cluster recover --yes")
+    eventually(second, "(. $ATOLL_DATA/credentials.env; openstack project show kept)")
+
+
 def test_a_lone_node_loses_its_system_disk(tmp_path):
     data, settings = tmp_path / "data", f'[control]\nservices = ["identity"]\n{QUICK}'
     shell = local_shell(data, settings)
