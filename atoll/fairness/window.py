@@ -12,7 +12,7 @@ from typing import Final
 RATE_SHARE_MIN: Final = 0.8
 """The part of the peak rate that must remain, with a margin over the promised 70 %."""
 STEP: Final = 1.2
-SLOTS_SHARE_MIN: Final = 1 / 8
+SLOTS_SHARE_MIN: Final = 3 / 16
 """The search starts here, and goes no lower: the peak is underestimated while a flood connects."""
 TRIAL_S_MIN: Final = 0.25
 TRIAL_SLOTS_MIN: Final = 32
@@ -57,5 +57,7 @@ class Window:
                 self._size = size_min
         elif rate >= RATE_SHARE_MIN * sum(self._rates) / PEAK_TRIALS:
             self._size = max(self._size / STEP, size_min)
-        else:
+        elif self._size < self._slots:
             self._size = min(self._size * STEP, self._slots)
+        else:  # the capacity itself has fallen, so measure it again
+            self._rates = []

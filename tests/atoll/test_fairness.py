@@ -34,7 +34,7 @@ def test_the_window_shrinks_only_as_far_as_the_rate_allows(parallelism):
     for second in range(1, 100):
         window.released += 100 * min(sizes[-1], parallelism)
         sizes.append(window.update(float(second), has_quiet_tenant=True))
-    assert max(sizes[-50:]) <= max(parallelism, 16)
+    assert max(sizes[-50:]) <= max(parallelism, 24)
     assert sum(sizes[-50:]) / 50 >= 0.7 * min(parallelism, 128)
     assert window.update(100.0, has_quiet_tenant=False) == 128
 
@@ -45,6 +45,14 @@ def test_a_stall_at_the_start_of_the_search_does_not_close_the_window():
         window.released += 100 if second < 10 else 100 * min(size, 20)
         size = window.update(float(second), has_quiet_tenant=True)
     assert size >= 0.7 * 20
+
+
+def test_the_window_shrinks_again_after_the_capacity_has_fallen():
+    window, size = Window(128, 0.0), 128
+    for second in range(1, 60):
+        window.released += (100 if second < 20 else 50) * min(size, 20)
+        size = window.update(float(second), has_quiet_tenant=True)
+    assert size == 24
 
 
 async def test_tasks_inherit_the_tenant_but_not_urgency():
