@@ -153,10 +153,10 @@ class Exports:
         if container is None:
             return State(_GONE)
         record = await self._store.trace_object(container, subject.name, subject.version)
-        if record is not None and record.is_visible and record.container_id != container.id:
-            record = None  # its container was lost, which is no deletion
-        if record is None or not record.is_visible:
-            return State(record.changed if record else ZERO, None, container.latest)
+        if record is not None and not record.is_visible:
+            return State(record.changed, None, container.latest, deleted=record.created)
+        if record is None or record.container_id != container.id:
+            return State(ZERO, None, container.latest)  # a lost container is no deletion
         data, data_key = None, b""
         if record.is_data and record.created != created:
             data_key = data_key_of(self._site.keyring, record)

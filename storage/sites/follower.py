@@ -130,13 +130,15 @@ class Follower:
             self._checkpoint = first.checkpoint
 
     async def _read(self, after: bytes) -> tuple[ChangePage, bytes]:
-        done, self._done = self._done, []
+        done, self._done, sent_ms = self._done, [], self._site.now_ms()
         fields, credentials, self._settled = await self._primary.call(
             "changes", self._checkpoint, after, done, self._complete_ms
         )
         changes, checkpoint, coverage, last, self._backlog = fields
         changes = [Change(key, Subject(*subject), devices) for key, subject, devices in changes]
-        page = ChangePage(changes, Checkpoint(*checkpoint), Coverage(coverage), last, self._backlog)
+        # The stated time never goes back, so one fast clock must not advance it.
+        checkpoint = Checkpoint(min(checkpoint[0], sent_ms), *checkpoint[1:])
+        page = ChangePage(changes, checkpoint, Coverage(coverage), last, self._backlog)
         return page, credentials
 
     async def _inherit(self) -> None:

@@ -132,12 +132,15 @@ class Mirror:
             if not stored.is_null:
                 await self._versions.forget(container, stored)
                 stored = None
+        replaces = stored.changed if stored else ZERO
         if remote is None:
+            if state.deleted and replaces < state.changed:
+                await self._versions.add_tombstone(container, subject, state, replaces)
             return
         if is_quick and remote.is_data and (state.data is None or remote.manifest_size_bytes):
             raise PostponedError
         local = remote._replace(container_id=container.id)
-        await self._versions.copy(self._primary, state, local, stored.changed if stored else ZERO)
+        await self._versions.copy(self._primary, state, local, replaces)
 
     async def _revise(
         self, container: ContainerRecord, stored: ObjectRecord, remote: ObjectRecord | None

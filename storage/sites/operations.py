@@ -164,11 +164,9 @@ class Operations:
         record = await self.record()
         async with aclosing(self._primary(record)) as client:
             try:
-                importing = await client.call("imports")
+                await _refuse_imports(client, "finish that first")
             except SourceError as error:
                 raise OperatorError(f"{error}; if it is lost, use --force") from error
-        if importing:
-            raise OperatorError(f"{importing[0]} is being imported there; finish that first")
         if record.problem or record.scan is not None:
             reason = record.problem or "a full comparison is running"
             raise OperatorError(f"this site has not caught up: {reason}")
@@ -182,6 +180,7 @@ class Operations:
             await uploads.run(record.accounts)  # most parts, while clients can still write
             ticket = await client.call("settle", True)
             await self.wait(lambda now: now.scan is None and now.checkpoint.final >= ticket)
+            await _refuse_imports(client, "run `atoll site promote --force` there, and finish that")
             await uploads.run(record.accounts)
         await self.promote()
 
@@ -267,6 +266,11 @@ def require_role(record: SiteRecord, roles: Sequence[Role]) -> None:
     if record.role not in roles:
         needed = " or ".join(f"'{role}'" for role in roles)
         raise OperatorError(f"this site has the role '{record.role}'; the command needs {needed}")
+
+
+async def _refuse_imports(primary: PrimaryClient, remedy: str) -> None:
+    if importing := await primary.call("imports"):
+        raise OperatorError(f"{importing[0]} is being imported at the primary; {remedy}")
 
 
 async def _listed(reader: SiteReader) -> AsyncGenerator[_Listed]:

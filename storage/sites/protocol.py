@@ -35,6 +35,7 @@ class State(NamedTuple):
         container: of a version, `changed` of its container; empty if that does not exist.
         data: the stored bytes of a small version.
         error: why it cannot be read.
+        deleted: `created` of a version's tombstone.
     """
 
     changed: bytes
@@ -43,6 +44,7 @@ class State(NamedTuple):
     data: bytes | None = None
     data_key: bytes = b""
     error: str = ""
+    deleted: bytes = b""
 
 
 Listing = tuple[Sequence[tuple[str, bytes, object]], tuple[str, bytes] | None]

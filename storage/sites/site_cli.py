@@ -84,7 +84,7 @@ def follow(data: Path, url: str, token_file: Path | None, ca_file: Path | None, 
             await operations.follow(offer)
             click.echo("This site is now a read-only standby.")
 
-    _run(data, perform, "" if plan else "follow_site")
+    _run(data, perform, "" if plan else "follow_site", needs_feature=True)
 
 
 @site_group.command()
@@ -254,9 +254,11 @@ def _run(
     timeout_s: float = TIMEOUT_S,
     *,
     needs_keys: bool = False,
+    needs_feature: bool = False,
 ) -> T:
     from storage.auth.command_audit import open_command_audit
     from storage.importer.source import SourceError
+    from storage.model.features import SITES
     from storage.model.reserved import SYSTEM_ACCOUNT
     from storage.node.running import run_on_cloud
     from storage.s3.encryption.node_keys import node_keyring
@@ -264,6 +266,8 @@ def _run(
     from storage.sites.site import Site
 
     async def on_node(running: Running) -> T:
+        if needs_feature:
+            await running.node.features.check(SITES)
         if needs_keys:
             running.node.store.keys = node_keyring(running.world, running.data, running.config)
         try:

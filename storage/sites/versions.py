@@ -15,6 +15,7 @@ from storage.model.lock import HOLD, MODE, UNTIL, forbids, is_held
 from storage.model.master_keys import CONTENT_KEY
 from storage.model.mutation import Authority
 from storage.model.object import LINEAGE, NULL_VERSION, OF_PAYLOAD, TIMES, ObjectRecord, dated
+from storage.model.object import State as RecordState
 from storage.model.reserved import parts_of
 from storage.model.row import STORAGE_CLASS
 from storage.model.sites import Subject
@@ -22,6 +23,7 @@ from storage.model.timestamp import Timestamp, milliseconds
 from storage.proxy.engine import Attributes, Shown, Trailer
 from storage.proxy.manifest import Manifest, Segment
 from storage.proxy.objects.amendments import Amendments
+from storage.proxy.objects.grafts import Graft
 from storage.proxy.policy_moves import change_at_home
 from storage.s3.encryption.seal import place_of
 from storage.s3.encryption.sealing import Upload
@@ -172,6 +174,25 @@ class Versions:
                 await store.delete_version(container, name, version, bypass_governance=True)
             elif not await store.expire_object(container, name, version, stored.write_id):
                 raise UnavailableError("it has expired here, and could not be deleted")
+
+    async def add_tombstone(
+        self, container: ContainerRecord, subject: Subject, state: State, replaces: Timestamp
+    ) -> None:
+        """Record the deletion of a version that no majority has here.
+
+        An interrupted copy may have left it on a minority, from which it would spread.
+        """
+        store, name, created = self._store, subject.name, Timestamp(state.deleted)
+        store.clock.observe(Timestamp(state.changed))
+        graft, writes = Graft(subject.version, created, created, replaces), store.records.writes
+
+        async def write(home: ContainerRecord) -> None:
+            added = await store.grafts.store_empty(home, name, graft, RecordState.TOMBSTONE, {})
+            target, current = writes.target(home, name), await store.objects.trace(home, name)
+            await writes.list(target, [target.rows.current(current, added.changed)])
+
+        with self._site.request():
+            await change_at_home(write, container)
 
     async def forget(self, container: ContainerRecord, tombstone: ObjectRecord) -> None:
         """Reclaim a tombstone early, so that its version id can exist again."""

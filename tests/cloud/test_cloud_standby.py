@@ -78,7 +78,16 @@ def test_the_page(tmp_path):
         start("a")
         (recovered,) = reader.follow("Fail back")[-1].splitlines()
         assert recovered.endswith("-first/late")
-        must(b, f"atoll site credentials --revoke {keys['project'][0]}")
+        kept = json.loads(must(a, "atoll site recovered --json"))
+        _, bucket, name = kept["path"].split("/")
+        version = {"Bucket": bucket, "Key": name, "VersionId": kept["version_id"]}
+        assert kept["change"] == "written"
+        assert client("a", keys["first"]).get_object(**version)["Body"].read() == b"only at a"
+        listed = must(b, "atoll site credentials --json")
+        assert not any(secret in listed for _, secret in keys.values())
+        left = json.loads(must(b, f"atoll site credentials --json --revoke {keys['project'][0]}"))
+        (revoked,) = (entry for entry in json.loads(listed) if entry not in left)
+        assert (revoked["kind"], revoked["name"]) == ("key", keys["project"][0])
         reader.follow("Switch without loss")
         with pytest.raises(ClientError, match="InvalidAccessKeyId"):
             client("b", keys["project"]).list_buckets()

@@ -13,6 +13,7 @@ import pytest
 
 from atoll.times import parse_time
 from storage.model.mutation import UpdateChangeLog
+from tests.cloud.running_cloud import ATOLL
 from tests.model_checker import verification
 from tests.model_checker.client import Client, retry
 from tests.model_checker.cluster import Cluster
@@ -25,6 +26,7 @@ from tests.model_checker.faults import (
 )
 from tests.model_checker.model import Unavailable, Violation, expect
 from tests.model_checker.run import Run
+from tests.released.test_released_upgrade import IS_BUILT, PROGRAMS
 
 pytestmark = [pytest.mark.process, pytest.mark.long]
 
@@ -163,3 +165,32 @@ def test_a_switch_after_maintenance_at_both_sites(tmp_path):
         run.work_during(no_fault)
         for cluster in a, b:
             verification.check_logs(cluster)
+
+
+@pytest.mark.skipif(not IS_BUILT, reason="`make test-long` builds the releases")
+def test_a_cluster_with_older_nodes_takes_no_role(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("old")  # short, for its Unix sockets
+    with Cluster(folder, is_forked=False) as cluster:
+        cluster.start(3, program=PROGRAMS["0.3.0"])
+        node, other = cluster.nodes[0], cluster.remote
+        node.is_up = False
+        assert node.stop() == 0
+        node.program = ATOLL
+        cluster.start_nodes()
+        url, keys = f"http://{other.host}:{other.port}", other.credentials()
+        (folder / "token").write_text(other.atoll("site", "token").stdout)
+        (folder / "secret").write_text(keys["AWS_SECRET_ACCESS_KEY"])
+        cluster.remote_client().s3("PUT", "copies")
+        key = f"--user {keys['AWS_ACCESS_KEY_ID']} --secret-file {folder}/secret"
+        for command in (
+            "site token",
+            f"site follow {url} --token-file {folder}/token",
+            f"site follow {url} --token-file {folder}/token --plan",
+            f"replication add-target arn:aws:s3:::copies {url}/copies {key}",
+        ):
+            done = node.atoll(*command.split())
+            assert done.returncode == 2, command + done.stderr
+            assert "0.4.0 on every node" in done.stderr
+        for site in node, other:
+            assert site.atoll("site", "status").stdout == "Role: alone\n"
+        cluster.client().s3("PUT", "writable")

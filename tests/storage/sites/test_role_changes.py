@@ -90,7 +90,9 @@ async def test_a_new_token_keeps_the_stated_time(sites, autojump_clock):
 async def test_multipart_uploads_continue_after_a_switch(sites, monkeypatch, autojump_clock):
     a, b = sites
     monkeypatch.setattr(uploads, "PAGE", 2)
+    a.store.keys._secrets.secrets.append(b"d" * 32)  # a version that the other site lacks
     kinds = {"plain": {}, "kms": {"ServerSideEncryption": "aws:kms"}, "customer": CUSTOMER}
+    kinds["cluster"] = {"ServerSideEncryption": "AES256"}
     started = {key: await start_upload(a, key, **headers) for key, headers in kinds.items()}
     returning = await start_upload(a, "returning")
     await b.follow(a)
@@ -198,3 +200,26 @@ async def test_each_site_encrypts_and_rotates_by_itself(sites, monkeypatch, auto
     await a.store.reseal(bucket, "large", test_standby.NULL_VERSION, a.store.keys.rewrap)
     await assert_equal(a, b)
     assert "read" not in a.calls
+
+
+async def test_an_import_that_starts_during_a_switch_stops_it(sites, monkeypatch, autojump_clock):
+    a, b = sites
+    await b.follow(a)
+
+    async def start_import(*_):
+        await a.store.containers.update("AUTH_test", "photos", {IMPORT: "running"})
+
+    monkeypatch.setattr(uploads.UploadCopy, "run", start_import)
+    with pytest.raises(OperatorError, match="photos is being imported"):
+        await b.operations.switch()
+    assert (await b.operations.record()).role is Role.STANDBY
+
+
+async def test_a_bucket_with_the_longest_name_is_recovered(sites, autojump_clock):
+    (a, b), bucket = sites, "b" * 63
+    await a.client.call("CreateBucket", Bucket=bucket)
+    await b.follow(a)
+    await b.operations.promote()
+    await a.client.call("PutObject", Bucket=bucket, Key="late", Body=b"data")
+    await a.follow(b)
+    assert await recovered(a) == {"late": b"data"}

@@ -15,12 +15,15 @@ from storage.device import change_log
 from storage.importer.source import SourceError
 from storage.model.errors import ReadOnlyError
 from storage.model.imports import IMPORTED, foreign_write_id
+from storage.model.mutation import PutObject
 from storage.model.object import NULL_VERSION
 from storage.node.site_record import Checkpoint
+from storage.proxy.agreement.voters import Voters
 from storage.s3.encryption.keyring import Keyring
 from storage.sites import change_feed, exports
 from storage.sites.coverage import Coverage, coverage
 from storage.sites.credentials import Inherited, read_credentials
+from storage.sites.site import Site
 from tests.storage.s3.s3_harness import ApiError, md5
 from tests.storage.sites.two_sites import VERSIONED, two_sites
 
@@ -332,3 +335,49 @@ async def test_the_log_is_limited_in_bytes(sites, monkeypatch, limit, autojump_c
     a.is_cut = False
     await assert_equal(a, b)
     assert [entry async for entry in b.operations.recovered()] == []
+
+
+async def test_a_fast_clock_at_the_primary_does_not_advance_the_stated_time(
+    sites, monkeypatch, autojump_clock
+):
+    a, b = sites
+    await b.follow(a)
+    now_ms = Site.now_ms
+    monkeypatch.setattr(Site, "now_ms", lambda site: now_ms(site) + 60_000 * (site is a.site))
+    await b.catch_up()
+    assert (await b.operations.record()).complete_ms <= b.site.now_ms()
+
+
+@pytest.mark.parametrize("is_versioned", [False, True])
+async def test_an_interrupted_copy_does_not_outlive_a_deletion(
+    is_versioned, monkeypatch, autojump_clock
+):
+    async with two_sites(devices=3, replicas=3) as (a, b):
+        await a.call("CreateBucket")
+        if is_versioned:
+            await a.call("PutBucketVersioning", **VERSIONED)
+        await b.follow(a)
+        voters, replica = b.store.records.context.voters, b.s3.memory.devices[0].replica
+        write = Voters.write
+
+        async def interrupt(self, groups, *rest, **options):
+            names = [ask.record.name for ask in groups.get(0, ()) if isinstance(ask, PutObject)]
+            if self is voters and "key" in names:
+                await write(self, {0: groups[0]}, [0])
+                replica.failed, a.is_cut = "it is away", True
+                b.restart_keeper()
+                await trio.sleep_forever()
+            return await write(self, groups, *rest, **options)
+
+        with monkeypatch.context() as patch:
+            patch.setattr(Voters, "write", interrupt)
+            version = (await a.call("PutObject", "key", Body=b"data")).get("VersionId", "null")
+            await trio.sleep(2)
+        assert a.is_cut
+        await a.call("DeleteObject", "key", VersionId=version)
+        a.is_cut = False
+        await b.catch_up()
+        replica.failed, b.s3.memory.devices[1].replica.failed = None, "it is away"
+        assert await b.keys(10) == await b.versions(10) == []
+        with pytest.raises(ApiError, match="NoSuchKey"):
+            await b.call("GetObject", "key")
