@@ -216,7 +216,7 @@ class Keeper:
         self.registrar = Registrar(node, os.uname().nodename)
         self._delivery: Delivery | None = None
         fence = partial(Fence(self._world, node, node.folder.rings, self._ask).wait, lambda _: None)
-        self._site = SiteDuty(Site.of(node), node.identity.node_id, fence)
+        self.site = SiteDuty(Site.of(node), node.identity.node_id, fence)
         self._rules = RuleDuty(node, self._s3_settings, self._count)
         realms = Realms.load(context.config[SwiftSettings].sync_realms_file)
         self._synchronizer = Synchronizer(context.world, node.store, realms)
@@ -249,7 +249,7 @@ class Keeper:
         if failures := self.duties.failures():
             rings["duty_failures"] = failures
         waiting = {} if self._delivery is None else self._delivery.status()
-        if lags := report_lags(self._metrics, [self._rules.lag(waiting), self._site.lag()]):
+        if lags := report_lags(self._metrics, [self._rules.lag(waiting), self.site.lag()]):
             rings["replication_lags"] = lags
         return {
             **actions,
@@ -300,7 +300,7 @@ class Keeper:
         yield "mover", self.move_containers
         yield "messenger", self.replicate_existing
         yield "messenger", self._rules.run
-        yield "messenger", self._site.run
+        yield "messenger", self.site.run
         yield "messenger", self.synchronize_existing
         yield "importer", self.run_imports
         yield "inventory", self.write_inventories

@@ -79,6 +79,7 @@ class Shape:
         has_shards: whether containers are split and merged.
         has_packs: whether it starts with packs; otherwise it converts to them on the last day.
         has_index_disks: whether indexes are on other disks than their devices.
+        is_paired: whether it has a standby site, or is one.
     """
 
     nodes: int
@@ -90,6 +91,7 @@ class Shape:
     has_shards: bool = False
     has_packs: bool = True
     has_index_disks: bool = False
+    is_paired: bool = False
 
     @property
     def devices_of_all(self) -> int:
@@ -207,6 +209,7 @@ class Cluster:
         internet: the network between them.
         machines: all machines.
         abandoned: dead devices that an operator has begun to remove; they never return.
+        standby: the site that follows this one.
     """
 
     def __init__(self, shape: Shape, random: Random, faults: FaultInjector) -> None:
@@ -231,6 +234,7 @@ class Cluster:
             for number in range(shape.nodes)
         ]
         self.abandoned: set[int] = set()
+        self.standby: Cluster | None = None
         for machine in self.machines:
             self._furnish(machine, files)
         if shape.has_packs:
@@ -251,6 +255,9 @@ class Cluster:
         node_id = f"{number:032x}"
         write_node(disk, DATA.root, NodeIdentity(node_id, number, address_of(number)))
         write_policies(disk, DATA.rings, self.shape.policies)
+        if self.shape.is_paired:
+            machine.is_paired = True
+            disk.replace(DATA.users, b"")
         for name, data in files.items():
             disk.replace(ring_path(DATA.rings, name), data)
         for device in machine.devices:
@@ -340,3 +347,5 @@ class Cluster:
         self._passed_ns += int(seconds * 1e9)
         for machine in self.machines:
             machine.clock.offset_ns = self._passed_ns
+        if self.standby is not None:
+            self.standby.let_pass(seconds)

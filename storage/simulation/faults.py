@@ -30,7 +30,7 @@ DEVICE_KINDS = (
     "commit fails",
     "index cannot be read",
 )
-KINDS = (
+TRANSIENT_KINDS = (
     *DEVICE_KINDS,
     "worker dies at a step",
     "worker is killed",
@@ -43,6 +43,10 @@ KINDS = (
     "all nodes lose power",
     "power goes out at a step",
     "a disk fills up",
+)
+"""The faults that affect neither stored data, clocks nor rings."""
+KINDS = (
+    *TRANSIENT_KINDS,
     "clocks are skewed",
     "bits rot",
     "a device is emptied",
@@ -74,6 +78,10 @@ SLOW_DEVICE = "a device stays slow"
 SLOW_LINK = "a link stays slow"
 SLOW_KINDS = {SLOW_DEVICE: "disk is slow", SLOW_LINK: "a connection breaks"}
 """The same for `storage.simulation.slowness`."""
+SITES_APART = "the standby cannot reach its primary"
+LOGS_LOST = "a node loses its change logs"
+SITE_KINDS = {SITES_APART: "a node is cut off", LOGS_LOST: "a disk fills up"}
+"""The same for `storage.simulation.standby`."""
 DATA = StorageFolder(Path("/data"))
 _DEVICES = DATA.devices.name
 _INDEX = "index"
@@ -118,7 +126,7 @@ class FaultInjector:
         self._random = random
         self.note = note
         self.kinds = {kind for kind in KINDS if random.random() < 0.5}
-        special = PACK_KINDS | INDEX_KINDS | SLOW_KINDS
+        special = PACK_KINDS | INDEX_KINDS | SLOW_KINDS | SITE_KINDS
         self.kinds |= {kind for kind, general in special.items() if general in self.kinds}
         self.counts = Counter(dict.fromkeys((*KINDS, *special), 0))
         self.writer_step: Callable[[Process, str, Path], None] = lambda *_: None

@@ -42,6 +42,7 @@ from storage.rpc.server import RpcServer
 from storage.rpc.settings import RpcSettings
 from storage.settings import StorageSettings
 from storage.simulation.doors.s3 import S3Door
+from storage.simulation.doors.site import serve_standby
 from storage.simulation.doors.swift import SwiftDoor
 from storage.simulation.faults import DATA, FaultInjector, device_of
 from storage.simulation.index import CachedIndex, create_index, open_index
@@ -140,7 +141,8 @@ class Worker:
             world = process.world
             self._voices = node.store, SwiftDoor(node.store, world), S3Door(node, world)
             try:
-                await server.serve(listener, context.stopping)
+                serve = partial(server.serve, listener, context.stopping)
+                await (_with_standby(node, serve) if machine.is_paired else serve())
             finally:
                 self.node = None
 
@@ -162,6 +164,7 @@ class Machine:
         lost_payload_opens: how often a process tried to open a payload of a dead device. Until the
             process notices the death, it still finds records in the index that it has open.
         is_dead: whether it has lost its power for good.
+        is_paired: whether its processes also do the work between two sites.
         clock: the clock that all its processes read.
         disk: the disk that holds all its devices.
         indexes: the indexes of its devices.
@@ -184,6 +187,7 @@ class Machine:
         self.lost: dict[int, DeviceCopy] = {}
         self.lost_payload_opens = 0
         self.is_dead = False
+        self.is_paired = False
         self.config = config
         self.clock = SimulatedClock()
         self.disk = MemoryDisk(DISK_SIZE_BYTES)
@@ -332,7 +336,8 @@ class Machine:
             nursery.start_soon(follow_record, node)
             has_shards = self.config[StorageSettings].shard_rows_max > 0
             for name, work in keeper.works():
-                if name in DUTIES or (name == "sharder" and has_shards):
+                is_for_sites = self.is_paired and work == keeper.site.run
+                if name in DUTIES or (name == "sharder" and has_shards) or is_for_sites:
                     nursery.start_soon(partial(keeper.duties[name].run, work, is_strict=True))
             for end in (context.stopping, node.local.changed):
                 nursery.start_soon(_cancel_after, end, nursery.cancel_scope)
@@ -459,6 +464,13 @@ class Machine:
         folder = DeviceFolder(self.disk, DATA.device(number))
         folder.payloads.index = self.indexes.get(number)
         return folder
+
+
+async def _with_standby(node: Node, work: Callable[[], Awaitable[None]]) -> None:
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(serve_standby, node)
+        await work()
+        nursery.cancel_scope.cancel()
 
 
 async def _survive(device: Path) -> None:

@@ -53,11 +53,21 @@ from storage.simulation.deaths import DEVICE_DIES, RETURNS
 from storage.simulation.faults import (
     FAILED_SYNC,
     FULL_IN_MOVE,
+    LOGS_LOST,
     POWER_IN_MOVE,
     TORN_APPEND,
     FaultInjector,
 )
+from storage.simulation.shard_bugs import (
+    first_page,
+    first_source,
+    only_source,
+    skip_versions,
+    trust_map,
+)
+from storage.simulation.standby_bugs import ignore_tokens, ignore_waiting
 from storage.simulation.workload import PAUSES_S_MAX, RACE, Mixture
+from storage.sites import change_feed, follower
 from storage.writer.compaction import Compaction
 from storage.writer.writer import Writer
 
@@ -249,31 +259,6 @@ def _one(real: Real, voters: int) -> int:
     return 1
 
 
-# Bugs in sharding
-
-
-def _only_source(real: Real, shards: ShardMap, name: bytes) -> Any:
-    return real(shards, name)[:1]
-
-
-async def _trust_map(real: Real, reader: Any, root: Any, read: Real) -> Any:
-    return await read(root)
-
-
-async def _skip_versions(real: Real, copier: Any, root: Any, rows: Any, of_versions: bool) -> None:
-    await real(copier, root, {} if of_versions else rows, of_versions)
-
-
-def _first_source(real: Real, copier: Any, *arguments: Any) -> None:
-    real(copier, *arguments)
-    first = copier.shards.sources[0].number
-    copier._pending = [one for one in copier._pending if one[0] == first]
-
-
-def _first_page(real: Real, pages: Any, stop: bytes, needed: int) -> Any:
-    return real(pages[:1], stop, 1)
-
-
 # Bugs in what is reported
 
 
@@ -327,6 +312,7 @@ _WITHOUT_PACKS = _shaped(Shape(1, 1, 1, 2, has_packs=False))
 _WITH_SPARE = _shaped(Shape(1, 4, 3, 1))
 _SHARDED = _shaped(Shape(1, 4, 3, 2, has_shards=True))
 _SHARDED_NODES = _shaped(Shape(4, 1, 3, 1, has_shards=True))
+_PAIRED = _shaped(Shape(1, 1, 1, 1, is_paired=True))
 _RETURNS = _suffering(DEVICE_DIES, RETURNS)
 _CHANGES = _suffering("an operator changes the devices")
 _EMPTIED = _suffering("a device is emptied")
@@ -533,22 +519,22 @@ BUGS = {
     ),
     "stale-reader": Bug(
         "a listing does not check that its shards are still active",
-        (Patch(ShardReader, "_confirmed", _trust_map), _SHARDED, _LISTED_WRITES, _suffering()),
+        (Patch(ShardReader, "_confirmed", trust_map), _SHARDED, _LISTED_WRITES, _suffering()),
         is_rare=True,
     ),
     "single-write": Bug(
         "during a split, rows are written only to the old shard",
-        (Patch(ShardMap, "numbers_for", _only_source), _SHARDED, _LISTED_WRITES, _suffering()),
+        (Patch(ShardMap, "numbers_for", only_source), _SHARDED, _LISTED_WRITES, _suffering()),
         seed=34,
         is_rare=True,
     ),
     "uncopied-versions": Bug(
         "a split does not copy the rows of versions",
-        (Patch(ShardCopier, "_write", _skip_versions), _SHARDED, _VERSIONS, _suffering()),
+        (Patch(ShardCopier, "_write", skip_versions), _SHARDED, _VERSIONS, _suffering()),
     ),
     "half-merged": Bug(
         "a merge copies only its first shard",
-        (Patch(ShardCopier, "__init__", _first_source), _SHARDED_NODES, _LISTED_WRITES),
+        (Patch(ShardCopier, "__init__", first_source), _SHARDED_NODES, _LISTED_WRITES),
         nodes=4,
         seed=2,
         is_rare=True,
@@ -556,11 +542,22 @@ BUGS = {
     "minority-copy": Bug(
         "a split or merge copies the rows of one replica, which may have missed some",
         (
-            Patch(storage.sharder.copier, "compare_pages", _first_page),
+            Patch(storage.sharder.copier, "compare_pages", first_page),
             _SHARDED_NODES,
             _LISTED_WRITES,
         ),
         nodes=4,
+        is_rare=True,
+    ),
+    "early-checkpoint": Bug(
+        "a standby states a time although copies from before it are unfinished",
+        (Patch(follower.Follower, "progress", ignore_waiting), _PAIRED, CHURN),
+        seed=13,
+        is_rare=True,
+    ),
+    "trusted-log": Bug(
+        "a standby does not notice that a change log has lost entries",
+        (Patch(change_feed, "coverage", ignore_tokens), _PAIRED, CHURN, _suffering(LOGS_LOST)),
         is_rare=True,
     ),
     "unread-payloads": Bug(

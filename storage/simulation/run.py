@@ -28,6 +28,7 @@ from storage.simulation.quiet import Quiet
 from storage.simulation.reshards import Reshards
 from storage.simulation.seeded import run_seeded
 from storage.simulation.slowness import Slowness
+from storage.simulation.standby import Standby
 from storage.simulation.transitions import Transitions
 from storage.simulation.workload import Client, count_clients, draw_mixture
 
@@ -42,10 +43,14 @@ INDEX_DISKS_EVERY = 7
 """One of so many seeds has its indexes on other disks."""
 ROTATIONS_EVERY = 11
 """One of so many seeds replaces the cluster's secret."""
+STANDBY_EVERY = 11
+"""One of so many seeds has a standby site; never with a rotation, which would revoke it."""
 RUN_S_MAX = 3600.0
 STEP_S_MAX = 30.0
 REPAIR_DAY_S = 40.0
 """If devices may die, a day's operations are spread over this time, so that some meet repairs."""
+STANDBY_DAY_S = 10.0
+"""The same with a standby, which reports its progress twice a second."""
 FRAMES = 8
 """How many stack frames are reported for an unexpected error."""
 
@@ -79,7 +84,7 @@ class Report:
     @property
     def operations(self) -> int:
         """How many operations clients made."""
-        others = ("transition", "reshard")
+        others = ("transition", "reshard", "standby")
         return sum(count for what, count in self.outcomes.items() if not what.startswith(others))
 
 
@@ -95,6 +100,7 @@ def simulate(seed: int, steps: int, nodes: int | None = None, day_s: float = mat
     random = simulated_world(seed).random
     shape = replace(draw_shape(random, nodes), has_tiers=seed % TIERS_EVERY == TIERS_EVERY - 1)
     shape = replace(shape, has_index_disks=seed % INDEX_DISKS_EVERY == 5)
+    shape = replace(shape, is_paired=shape.is_paired or seed % STANDBY_EVERY == 8)
     has_shards = shape.has_shards or seed % SHARDS_EVERY == SHARDS_EVERY - 1
     has_packs = shape.has_packs and seed % UPGRADES_EVERY != 1
     report = Report(seed, replace(shape, has_shards=has_shards, has_packs=has_packs))
@@ -152,13 +158,16 @@ class _Run:
         containers = {container for container, _ in mixture.names}
         self._reshards = Reshards(self._cluster, random, containers, self._note)
         clients = count_clients(mixture, steps)
-        if self._deaths.are_possible:
-            mixture = replace(mixture, period_s=REPAIR_DAY_S * DAYS * clients / steps)
+        self._is_slow = self._deaths.are_possible or shape.is_paired
+        if self._is_slow:
+            spread_s = REPAIR_DAY_S if self._deaths.are_possible else STANDBY_DAY_S
+            mixture = replace(mixture, period_s=spread_s * DAYS * clients / steps)
         self._clients = [
             Client(number, self._cluster, self._checker, random, mixture, self._note)
             for number in range(clients)
         ]
         self._quiet = Quiet(self._cluster, self._checker, self._clients[0])
+        self._standby = Standby(self._cluster, self._checker, random) if shape.is_paired else None
 
     def _note(self, who: str, what: str) -> None:
         self._report.events.append(f"{trio.current_time():.6f} {who}: {what}")
@@ -170,15 +179,22 @@ class _Run:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._cluster.run)
                 await self._prepare()
-                if self._report.seed % ROTATIONS_EVERY == ROTATIONS_EVERY - 1:
+                if self._standby:
+                    nursery.start_soon(self._standby.run)
+                elif self._report.seed % ROTATIONS_EVERY == ROTATIONS_EVERY - 1:
                     nursery.start_soon(rotate_keys, self._cluster, self._random)
                 for day in range(DAYS):
+                    if self._standby:
+                        await self._standby.prepare(day)
                     if day == DAYS - 1:
                         self._cluster.finish_upgrade()
                     await self._live_a_day(self._steps * (day + 1) // DAYS)
                     await self._rest()
                 if await self._deaths.bring_back_late():
                     await self._rest()
+                if self._standby:
+                    await self._standby.finish()
+                    self._report.outcomes["standby checked"] += self._standby.checks
                 may_rot = self._faults.counts["bits rot"] > 0
                 await self._quiet.check(
                     may_rot=may_rot,
@@ -213,9 +229,11 @@ class _Run:
             faults.start_soon(Slowness(self._cluster, self._random).run)
             faults.start_soon(self._operators.run)
             if self._report.shape.has_tiers:
-                faults.start_soon(lambda: self._transitions.run(is_slow=self._deaths.are_possible))
+                faults.start_soon(lambda: self._transitions.run(is_slow=self._is_slow))
             if self._report.shape.has_shards:
-                faults.start_soon(lambda: self._reshards.run(is_slow=self._deaths.are_possible))
+                faults.start_soon(lambda: self._reshards.run(is_slow=self._is_slow))
+            if self._standby:
+                faults.start_soon(self._standby.cause_faults)
             ends_at = trio.current_time() + self._day_s
             async with trio.open_nursery() as clients:
                 for client in self._clients:

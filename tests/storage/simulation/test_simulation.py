@@ -29,7 +29,7 @@ from storage.simulation.faults import DATA, PACK_KINDS, FaultInjector
 from storage.simulation.operators import Operators
 from storage.simulation.planted import BUGS, CHURN, Patch, PlantedError, planted
 from storage.simulation.quiet import SETTLE_S, Quiet
-from storage.simulation.run import Report, simulate
+from storage.simulation.run import STANDBY_EVERY, Report, simulate
 from storage.simulation.seeded import run_seeded
 
 STEPS = 100
@@ -248,6 +248,23 @@ def test_the_run_that_finds_a_bug_of_packs_passes_without_it(bug: str) -> None:
         report = simulate(BUGS[bug].seed, STEPS)
     assert not report.violation
     assert report.faults.total()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("bug", ["early-checkpoint", "trusted-log"])
+def test_the_run_that_finds_a_bug_of_the_standby_passes_without_it(bug: str) -> None:
+    with replace(BUGS[bug], patches=BUGS[bug].patches[1:]).planted():
+        report = simulate(BUGS[bug].seed, STEPS)
+    assert not report.violation
+    assert report.faults.total()
+
+
+@pytest.mark.slow
+@pytest.mark.sample(seed=[8])
+@pytest.mark.parametrize("seed", range(8, 10 * STANDBY_EVERY, STANDBY_EVERY))
+def test_a_standby_follows_under_faults(seed: int) -> None:
+    check(seed)
+    assert report_of(seed).shape.is_paired
 
 
 @pytest.mark.long
