@@ -204,7 +204,13 @@ class Listings:
         )
         head = page.head(request.bucket, begin, more=more)
         owner = owner_content(request.existing.account)
-        written = [_write_version(entry, entry.row, page, owner) for entry in entries if entry.row]
+        keys = page.show_all([entry.name for entry in entries])
+        version_ids = escape_all([entry.version_id for entry in entries])
+        written = [
+            _write_version(entry, entry.row, keys[number], version_ids[number], page, owner)
+            for number, entry in enumerate(entries)
+            if entry.row
+        ]
         prefixes = page.prefixes([entry.name for entry in entries if entry.row is None])
         return _answer("ListVersionsResult", head, "".join(written) + prefixes)
 
@@ -242,26 +248,23 @@ def _write(entries: Sequence[Entry], page: Page, owner: Fragment | None) -> str:
     return contents + page.prefixes(prefixes)
 
 
-def _write_version(entry: VersionEntry, row: Row, page: Page, owner: Fragment) -> str:
-    shared: tuple[tuple[str, Content], ...] = (
-        ("Key", page.show(entry.name)),
-        ("VersionId", entry.version_id),
-        ("IsLatest", entry.is_latest),
-        ("LastModified", iso(row.created)),
+def _write_version(
+    entry: VersionEntry, row: Row, key: str, version_id: str, page: Page, owner: str
+) -> str:
+    """Return an entry as text, because `element` would take most of a listing's time."""
+    is_latest = "true" if entry.is_latest else "false"
+    shared = (
+        f"<Key>{key}</Key><VersionId>{version_id}</VersionId>"
+        f"<IsLatest>{is_latest}</IsLatest><LastModified>{iso(row.created)}</LastModified>"
     )
     if entry.is_delete_marker:
-        return element("DeleteMarker", (*shared, ("Owner", owner)))
+        return f"<DeleteMarker>{shared}<Owner>{owner}</Owner></DeleteMarker>"
     is_restored = page.shows_restore and _class_of(row) in ARCHIVES
-    return element(
-        "Version",
-        (
-            *shared,
-            ("ETag", f'"{s3_etag(row.etag, row.extra)}"'),
-            ("Size", row.size_bytes),
-            ("Owner", owner),
-            ("StorageClass", _class_of(row)),
-            ("RestoreStatus", RESTORED_STATUS if is_restored else None),
-        ),
+    restore: str = element("RestoreStatus", RESTORED_STATUS) if is_restored else ""
+    return (
+        f"<Version>{shared}<ETag>&quot;{s3_etag(row.etag, row.extra)}&quot;</ETag>"
+        f"<Size>{row.size_bytes}</Size><Owner>{owner}</Owner>"
+        f"<StorageClass>{_class_of(row)}</StorageClass>{restore}</Version>"
     )
 
 
