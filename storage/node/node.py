@@ -61,6 +61,7 @@ from storage.proxy.agreement.voters import Voters
 from storage.proxy.payloads.upload import Intakes
 from storage.proxy.settings import CacheSettings, EngineSettings
 from storage.proxy.store import Store
+from storage.replica.absent import ReplicaTable
 from storage.replica.interface import Replica
 from storage.replica.latencies import Latencies
 from storage.rpc.connection import Reply
@@ -217,7 +218,7 @@ async def open_node(
     identity = read_node(world.disk, data)
     rings = read_rings(world.disk, folder.rings)
     placement = rings.placement()
-    replicas: dict[int, Replica] = {}
+    replicas = ReplicaTable()
     epochs, record = Epochs(), LocalRecord(world, data)
     past = CommitHistory(world.disk, folder.past)
     reserve_bytes = config[DeviceSettings].reserve_size_bytes

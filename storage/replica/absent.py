@@ -10,7 +10,7 @@ from typing_extensions import Buffer
 from storage.model.fragments import Fragment
 from storage.model.mutation import Mutation, Outcome
 from storage.model.object import ObjectRecord
-from storage.replica.interface import ReplicaFailedError, StoredPayload, Upload, UploadMode
+from storage.replica.interface import Replica, ReplicaFailedError, StoredPayload, Upload, UploadMode
 from storage.replica.reads import Answer, Arguments, Read
 from storage.writer.client import DeviceUnavailableError, GiveUp, OnResult
 
@@ -91,3 +91,10 @@ class AbsentReplica:
     async def commit(self, group: Sequence[Mutation], deadline_s: float) -> list[Outcome]:
         """Refuse; nothing is stored."""
         raise DeviceUnavailableError(self._reason)
+
+
+class ReplicaTable(dict[int, Replica]):
+    """A cluster's replicas by number. Work that began under older rings may name a removed one."""
+
+    def __missing__(self, number: int) -> Replica:
+        return AbsentReplica(number, "it left the cluster")

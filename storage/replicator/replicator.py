@@ -210,8 +210,6 @@ class Replicator:
         self, peer: int, report: ReplicationReport, work: Callable[[Replica], Awaitable[None]]
     ) -> None:
         """Run a comparison with one peer; if it does not answer, the next pass tries it again."""
-        if peer not in self._replicas:  # it was removed during this pass
-            report.silent.add(peer)
         if peer in report.silent:
             return
         try:

@@ -175,3 +175,16 @@ def test_payloads_beyond_the_backlog_are_left_to_repair(monkeypatch):
         assert not await client.short()
 
     play(Shape(3, 1, 3, 1), story)
+
+
+@pytest.mark.parametrize("kind", ["inline", "packed fragments"])
+def test_a_device_that_is_removed_during_a_request_counts_as_absent(kind):
+    async def story(scene):
+        await trio.sleep(2)
+        del scene.worker.node.replicas[0]  # as new rings do, after the request has its voters
+        client = Client(scene, *KINDS[kind])
+        await client.put(4)
+        container = await scene.worker.call(lambda store: store.container("a", client.container))
+        assert await scene.worker.call(lambda store: store.object(container, "3"))
+
+    play(FOUR, story)
