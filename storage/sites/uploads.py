@@ -35,9 +35,13 @@ async def list_uploads(engine: Engine, bucket: ContainerRecord, marker: Sequence
     """Return the uploads after a key and id, each with the names of its parts."""
     page, listed = await Uploads(engine).list(bucket, UploadQuery(PAGE, *marker)), []
     for upload in page.uploads:
-        parts = newest(await Parts(engine).of_upload(bucket, upload.key, upload.id))
+        attempts = await Parts(engine).of_upload(bucket, upload.key, upload.id)
+        names = [part.name for part in attempts]
+        if len({part.number for part in attempts}) < len(attempts):
+            records = await Parts(engine).records(bucket, attempts)
+            names = [record.name for record in newest(records).values()]
         fields = upload.key, upload.id, upload.initiator, upload.attributes, upload.plan
-        listed.append((*fields, [part.name for part in parts]))
+        listed.append((*fields, names))
     return listed
 
 

@@ -269,10 +269,11 @@ class Multipart:
             NoSuchUploadError: there is none.
         """
         upload = await self.find(bucket, key, upload_id)
-        found = newest(await self._parts.of_upload(bucket, key, upload_id, after, limit))
-        records = await self._parts.records(bucket, found[:limit])
-        parts = [(part.number, record) for part, record in records.items()]
-        return PartPage(upload, parts, len(found) > limit)
+        attempts = await self._parts.of_upload(bucket, key, upload_id, after, limit)
+        numbers = set(sorted({one.number for one in attempts})[:limit])
+        page = [one for one in attempts if one.number in numbers]
+        parts = newest(await self._parts.records(bucket, page))
+        return PartPage(upload, list(parts.items()), len(attempts) > len(page))
 
     async def list_uploads(self, bucket: ContainerRecord, query: UploadQuery) -> UploadPage:
         """List the uploads that are neither completed nor aborted."""

@@ -6,7 +6,7 @@ object, and the newest one counts. So a part that a completion has chosen can ne
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 import trio
@@ -31,7 +31,7 @@ class Part(NamedTuple):
     """One attempt at uploading a part, as the listing shows it.
 
     Attributes:
-        written: timestamp of the attempt; the newest attempt at a part counts.
+        written: the row's timestamp. It grows when the record is amended, so it gives no order.
     """
 
     number: int
@@ -64,10 +64,10 @@ def _number_prefix(key: str, upload_id: str, number: int) -> str:
     return f"{upload_prefix(key, upload_id)}{number:05d}/"
 
 
-def newest(attempts: Iterable[Part]) -> list[Part]:
-    """Return the newest attempt at each part, by number."""
-    ordered = sorted(attempts, key=lambda one: (one.number, one.written))
-    return list({one.number: one for one in ordered}.values())
+def newest(attempts: Mapping[Part, ObjectRecord]) -> dict[int, ObjectRecord]:
+    """Return the record of the newest attempt at each part, in the order of their numbers."""
+    ordered = sorted(attempts, key=lambda one: (one.number, attempts[one].created))
+    return {one.number: attempts[one] for one in ordered}
 
 
 class Parts:
@@ -135,7 +135,7 @@ class Parts:
         while True:
             page = await self._list(container, upload_prefix(key, upload_id), marker)
             found += page
-            if len(page) < _PAGE or 0 < limit < len(newest(found)):
+            if len(page) < _PAGE or 0 < limit < len({one.number for one in found}):
                 return found
             marker = page[-1].name
 

@@ -12,7 +12,7 @@ from contextlib import suppress
 from storage.model.container import ContainerRecord
 from storage.model.errors import StoreError
 from storage.model.object import ObjectRecord
-from storage.proxy.multipart.parts import Part, Parts
+from storage.proxy.multipart.parts import Part, Parts, newest
 from storage.proxy.multipart.uploads import Upload
 
 
@@ -47,10 +47,7 @@ class PartSelection:
         """Return the newest attempt at each named part, by number. The upload must be claimed."""
         count = await self._list()
         await self._read()
-        stored = [one for one in self._named if one in self._records]
-        # A row's timestamp grows when its record is amended, even while that is being deleted.
-        stored.sort(key=lambda one: (one.number, self._records[one].created))
-        selected = {one.number: self._records[one] for one in stored}
+        selected = newest({one: self._records[one] for one in self._named if one in self._records})
         self.uses_all = count == len(selected)
         return selected
 

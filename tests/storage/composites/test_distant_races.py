@@ -161,6 +161,9 @@ def test_an_amended_attempt_is_not_deleted_under_a_completion(is_amended_late):
 
         store.put_object, store.delete_object = put_and_amend, delete_late
         await far.part(upload, 1, PARTS[0])
+        if not is_amended_late:  # both attempts remain
+            listed = await near.multipart.list_parts(bucket, "k", upload.id)
+            assert listed.parts[0][1].name != first
         await near.complete(upload, parts)
         assert await near.get("k") == b"onetwo"
 
