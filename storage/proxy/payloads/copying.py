@@ -114,7 +114,6 @@ async def copy_payload(
         location, payload_digest = await upload.publish(describe_payload(prefix, record))
         if payload_digest != record.payload_digest:
             return None  # the leftover is swept
-        upload = None
         return location
     except PayloadDamagedError:
         await set_aside(source, prefix, record.write_id, block)

@@ -9,6 +9,7 @@ from unittest.mock import Mock
 import pytest
 import trio
 import trio.testing
+from blake3 import blake3
 
 from atoll import waits
 from atoll.world import DiskError
@@ -17,6 +18,7 @@ from storage.device.payload import PayloadReader
 from storage.model.blocks import BLOCK_SIZE_BYTES
 from storage.model.mutation import PutObject
 from storage.model.object import ObjectRecord, Where, object_prefix
+from storage.proxy.payloads.copying import copy_payload
 from storage.replica import reads
 from storage.replica.interface import ReplicaFailedError
 from storage.rpc import remote_payload
@@ -409,3 +411,12 @@ async def test_the_wait_for_a_payload_names_its_node(autojump_clock, monkeypatch
         await payload.read_blocks(28, 4)
         payload.close()
         assert [place.split()[0] for place in waits.longest_waits_ms()] == ["node"]
+
+
+async def test_a_copy_to_another_node_releases_its_connection(autojump_clock):
+    async with replica_pair() as source, replica_pair() as target:
+        record, payload = await store(source, 2)
+        record = record._replace(payload_digest=blake3(payload).digest())
+        connection = await target.remote._peer.bulk(DEADLINE_S)
+        assert await copy_payload(PREFIX, record, source.local, target.remote)
+        assert connection.is_idle
