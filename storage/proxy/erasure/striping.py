@@ -30,7 +30,7 @@ from storage.model.fragments import (
     piece_size_bytes,
 )
 from storage.model.mutation import DropFragments
-from storage.model.object import FRAGMENTS, Location, Where
+from storage.model.object import FRAGMENTS, Location, ObjectRecord, Where, describe_payload
 from storage.model.policies import Policy
 from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.name import Name
@@ -130,8 +130,9 @@ class Striping:
         chunks, self._last = self._split(self._pending_bytes)
         self._compute(chunks, self._last)
 
-    async def publish(self, description: dict[str, str]) -> Published:
+    async def publish(self, record: ObjectRecord) -> Published:
         """Make the fragments durable and name each in the index of its device."""
+        description = describe_payload(self._name.prefix, record)
         layout = self._layout(self._size_bytes)
         if self._uploads.going:
             stored = await self._uploads.each(partial(self._publish_streamed, description))

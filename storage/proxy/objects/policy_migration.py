@@ -31,7 +31,6 @@ from storage.model.object import (
     Location,
     ObjectRecord,
     Where,
-    describe_payload,
     forwarding_mark,
     outranks,
 )
@@ -170,7 +169,7 @@ class NameMigration:
                 )
                 inline, payload_digest, locations = intake.inline, intake.payload_digest, {}
                 if inline is None:
-                    published = await spread.publish(describe_payload(new.name.prefix, copy))
+                    published = await spread.publish(copy)
                     payload_digest, locations = published.payload_digest, dict(published.locations)
                     copy.system.update(published.system)
         except PayloadLostError as error:

@@ -20,7 +20,6 @@ from storage.model.object import (
     ObjectRecord,
     State,
     Where,
-    describe_payload,
 )
 from storage.model.row import STORAGE_CLASS
 from storage.model.tiers import TierObject, pointing_to
@@ -206,7 +205,7 @@ class Puts:
     ) -> ObjectRecord:
         """Make the files durable first, and remove them if surely no record names them."""
         try:
-            published = await files.publish(describe_payload(target.name.prefix, record))
+            published = await files.publish(record)
             await charge.confirm(record.counted_size_bytes)
         except BaseException:
             await files.discard()

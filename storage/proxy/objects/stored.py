@@ -64,7 +64,7 @@ class StoredPayloads:
             return Striping(context, policy, name, write_id, self._uses_packs(), committers)
         if size_bytes and self._may_pack(name, size_bytes):
             self._collected_bytes += size_bytes
-            return PackedCopies(name.voters, size_bytes, self._release)
+            return PackedCopies(name, size_bytes, self._release)
         return Copies(context, name, write_id)
 
     def _may_pack(self, name: Name, size_bytes: int) -> bool:

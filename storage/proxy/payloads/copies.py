@@ -9,14 +9,17 @@ import trio
 from blake3 import blake3
 
 from storage.model.mutation import DiscardPayload
-from storage.model.object import Location
+from storage.model.object import Location, ObjectRecord, describe_payload
 from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.name import Name
 from storage.proxy.agreement.quorum import majority
-from storage.proxy.payloads.fanout import SideBySide
+from storage.proxy.payloads.copying import copy_payload
+from storage.proxy.payloads.fanout import FAILURES, SideBySide, too_few
 from storage.replica.interface import Replica, Upload, UploadMode
 
 DISCARD_DEADLINE_S = 5.0
+CATCH_UP_S_MAX = 30.0
+"""The client gets no response meanwhile, and many clients give up after a minute."""
 
 
 class Published(NamedTuple):
@@ -48,8 +51,8 @@ class Spread(Protocol):
     def end(self) -> None:
         """Do what needs all bytes but no description, while the last of them are being hashed."""
 
-    async def publish(self, description: dict[str, str]) -> Published:
-        """Make the payload durable, after `end`. Its files carry the description."""
+    async def publish(self, record: ObjectRecord) -> Published:
+        """Make the payload durable, after `end`. Its files carry a description of the record."""
 
     async def discard(self) -> None:
         """Remove a published payload that no record will name. The sweep removes leftovers."""
@@ -68,8 +71,8 @@ class Copies:
         self._name = name
         self._write_id = write_id
         self._devices: list[Replica] = []
-        stragglers = context.voters.latencies.uploads
-        self._uploads = SideBySide(majority(len(name.voters)), self._devices, stragglers)
+        needed, stragglers = majority(len(name.voters)), context.voters.latencies.uploads
+        self._uploads = SideBySide(needed, self._devices, stragglers, can_catch_up=True)
         self._digest = blake3()
 
     async def _open(self) -> None:
@@ -90,15 +93,38 @@ class Copies:
     def end(self) -> None:
         """Do nothing: all bytes were passed on."""
 
-    async def publish(self, description: dict[str, str]) -> Published:
+    async def publish(self, record: ObjectRecord) -> Published:
         """Make all files durable."""
+        description = describe_payload(self._name.prefix, record)
         locations: dict[int, Location] = {}
 
         async def publish(number: int, upload: Upload) -> None:
             locations[self._devices[number].number], _ = await upload.publish(description)
 
         await self._uploads.each(publish)
+        if len(locations) < majority(len(self._name.voters)):
+            await self._catch_up(record, locations)
         return Published(self._digest.digest(), locations, {})
+
+    async def _catch_up(self, record: ObjectRecord, locations: dict[int, Location]) -> None:
+        """Copy a published file to slow devices that were left out, until a majority has it."""
+        name, replicas, source = self._name, self._voters.replicas, min(locations)
+        stored = record._replace(location=locations[source], payload_digest=self._digest.digest())
+        failures: list[Exception] = []
+        with trio.move_on_after(CATCH_UP_S_MAX):
+            for number in self._uploads.left_out:
+                try:
+                    copy = await copy_payload(
+                        name.prefix, stored, replicas[source], replicas[number]
+                    )
+                except FAILURES as error:
+                    failures.append(error)
+                    continue
+                if copy is not None:
+                    locations[number] = copy
+                if len(locations) >= majority(len(name.voters)):
+                    return
+        raise too_few(failures)
 
     async def discard(self) -> None:
         """Remove the files."""

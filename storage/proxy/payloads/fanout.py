@@ -26,7 +26,7 @@ _SKIPPED = Branch("payload: a straggler was left out from the start")
 RESERVE_DELAY_S = 2.0
 """If the other devices have no quorum after this time, stragglers take part after all."""
 STEP_S_MAX = 30.0
-"""An upload that has left a device out fails after this time, since another one must be hanging."""
+"""An upload that has left a device out gives up the others after this time: they must hang."""
 
 
 class _Step:
@@ -144,13 +144,17 @@ class SideBySide:
         devices: by the number of the upload. The caller may replace them by handoffs.
         is_dispersed: whether devices, given by their ids, span enough failure domains. If not,
             each step waits for stragglers as long as for a device with full credit.
+        can_catch_up: whether the caller can complete the quorum from one finished upload. Slow
+            devices that were left out then count towards `needed` if others fail.
 
     Attributes:
         going: the uploads that have not failed, by the number that each began with.
+        left_out: the ids of the devices that were too slow.
     """
 
     __slots__ = (
-        "_devices", "_failures", "_is_dispersed", "_left_out", "_needed", "_stragglers", "going",
+        "_can_catch_up", "_devices", "_failures", "_is_dispersed", "_needed", "_stragglers",
+        "going", "left_out",
     )  # fmt: skip
 
     def __init__(
@@ -159,13 +163,16 @@ class SideBySide:
         devices: Sequence[Replica],
         stragglers: Stragglers,
         is_dispersed: Callable[[list[int]], bool] | None = None,
+        *,
+        can_catch_up: bool = False,
     ) -> None:
+        self._can_catch_up = can_catch_up
         self._is_dispersed = is_dispersed
         self._needed = needed
         self._devices = devices
         self._stragglers = stragglers
         self._failures: list[Exception] = []
-        self._left_out: list[int] = []
+        self.left_out: list[int] = []
         self.going: dict[int, Upload] = {}
 
     async def begin(self, create: Callable[[int], Awaitable[Upload]]) -> None:
@@ -208,16 +215,16 @@ class SideBySide:
         numbers = sorted(step.running)
         self._stragglers.writes += 1
         try:
-            if len(numbers) == 1:  # avoids the cost of a nursery
+            if len(numbers) == 1 and not self.left_out:  # avoids the cost of a nursery
                 await self._attempt(numbers[0], work, step)
             else:
                 async with trio.open_nursery() as nursery:
                     step.scope = nursery.cancel_scope
-                    if self._left_out:
+                    if self.left_out:
                         step.scope.deadline = trio.current_time() + STEP_S_MAX
                     for number in numbers:
                         nursery.start_soon(self._attempt, number, work, step)
-            self._left_out += step.record()
+            self.left_out += step.record()
         finally:
             self._stragglers.writes -= 1
         for number in step.running:
@@ -225,12 +232,13 @@ class SideBySide:
                 _GIVEN_UP.reached()
                 self._give_up(number)
         if len(step.finished) < self._needed:
-            for device in self._left_out:  # the client's retry will need them
+            for device in self.left_out:  # later uploads will need them
                 self._stragglers.reinstate(device)
             error = too_few(self._failures)
-            if len(step.finished) + len(self._left_out) >= self._needed:
+            if len(step.finished) + len(self.left_out) < self._needed:
+                raise error
+            if not (self._can_catch_up and step.finished):
                 raise UnavailableError(str(error)) from error  # not full: a retry can succeed
-            raise error
         return set(step.finished)
 
     async def _attempt(

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 
 from blake3 import blake3
 
 from storage.device.payload import build_image
 from storage.model.errors import BodyIncompleteError
-from storage.model.object import Location, Where
+from storage.model.object import Location, ObjectRecord, Where, describe_payload
+from storage.proxy.agreement.name import Name
 from storage.proxy.payloads.copies import Published
 
 
@@ -20,10 +21,8 @@ class PackedCopies:
         release: is called with that size once the memory is free again.
     """
 
-    def __init__(
-        self, voters: Sequence[int], size_bytes: int, release: Callable[[int], None]
-    ) -> None:
-        self._voters = voters
+    def __init__(self, name: Name, size_bytes: int, release: Callable[[int], None]) -> None:
+        self._name = name
         self._size_bytes = size_bytes
         self._release = release
         self._pieces: list[memoryview] = []
@@ -40,11 +39,12 @@ class PackedCopies:
         for piece in self._pieces:
             self._digest.update(piece)
 
-    async def publish(self, description: dict[str, str]) -> Published:
+    async def publish(self, record: ObjectRecord) -> Published:
         """Return the image, which becomes durable with the record."""
+        description = describe_payload(self._name.prefix, record)
         pieces, self._pieces = self._pieces, []
         image, seal = build_image(pieces[0] if len(pieces) == 1 else b"".join(pieces), description)
-        locations = dict.fromkeys(self._voters, Location(Where.FILE, seal))
+        locations = dict.fromkeys(self._name.voters, Location(Where.FILE, seal))
         return Published(self._digest.digest(), locations, {}, image)
 
     async def discard(self) -> None:

@@ -88,16 +88,16 @@ async def test_a_slow_device_does_not_hold_up_a_write(
         assert await read(filled, "new") == DATA
 
 
-async def test_a_retry_uses_the_straggler_if_another_device_hangs(
+async def test_an_upload_uses_the_straggler_if_another_device_hangs(
     autojump_clock: MockClock,
 ) -> None:
     async with memory_store(devices=3, replicas=3) as memory:
         await memory.store.create_container("a", "c", {})
         memory.voters.latencies.uploads.record(0, 0.0, 10.0, trio.current_time())
         slow_inside(memory, 1, "create_payload", "write")
-        with pytest.raises(UnavailableError):
-            await memory.store.put_object(await found(memory), "new", PLAIN, BytesBody(DATA))
         await memory.store.put_object(await found(memory), "new", PLAIN, BytesBody(DATA))
+        with trio.fail_after(WAIT_S_MAX):  # the straggler now takes part from the start
+            await memory.store.put_object(await found(memory), "new", PLAIN, BytesBody(DATA))
 
 
 @pytest.mark.parametrize("step", ["open", "read_blocks"])
@@ -146,7 +146,20 @@ async def test_a_straggler_takes_part_while_another_disk_is_full(autojump_clock,
     monkeypatch.setattr(LocalUpload, "write", write)
     async with memory_store(devices=3, replicas=3) as memory:
         await memory.store.create_container("a", "c", {})
-        with pytest.raises(UnavailableError):  # which clients retry, unlike StoreFullError
+        for _ in range(2):  # the first catches up from device 2; the second knows of the failure
             await put()
-        await put()
-        assert await read(memory, "new") == DATA
+            with monkeypatch.context() as patch:  # so that only the straggler has the payload
+                patch.setattr(memory.devices[2].replica, "open_payload", forever)
+                assert await read(memory, "new") == DATA
+
+
+@pytest.mark.parametrize("step", ["write", "publish"])
+async def test_one_copy_is_not_acknowledged_if_the_straggler_hangs(autojump_clock, step):
+    async with memory_store(devices=3, replicas=3) as memory:
+        await memory.store.create_container("a", "c", {})
+        memory.voters.latencies.uploads.record(0, 0.0, 10.0, trio.current_time())
+        slow(memory, 0, "create_payload")
+        slow_inside(memory, 1, "create_payload", step)
+        with trio.fail_after(70), pytest.raises(UnavailableError):
+            await memory.store.put_object(await found(memory), "new", PLAIN, BytesBody(DATA))
+        assert await memory.store.object(await found(memory), "new") is None

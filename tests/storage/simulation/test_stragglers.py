@@ -1,7 +1,9 @@
 """Writes on a simulated cluster in which a disk or a node is slow, or all disks are."""
 
+from contextlib import closing
 from itertools import count
 from statistics import mean
+from types import SimpleNamespace
 
 import pytest
 import trio
@@ -156,6 +158,32 @@ def test_a_straggler_takes_part_when_another_node_dies(kind):
         assert max(await client.put(8)) > DELAY_S
 
     play(FOUR, story)
+
+
+def test_a_straggler_catches_up_when_another_node_dies_during_an_upload():
+    async def story(scene):
+        await trio.sleep(2)
+        slow = impair(scene, "link")
+        await Client(scene, *KINDS["streamed"]).put(30)
+        pieces = [b"", b"b" * 200_000, b"a" * 200_000]
+
+        async def receive():
+            if len(pieces) == 2:
+                await trio.sleep(0.05)
+                kill(scene, 1 - slow)
+            return pieces.pop()
+
+        async def put(store):
+            container, body = await store.container("a", "c0"), SimpleNamespace(receive=receive)
+            assert scene.worker.node.latencies.uploads.is_straggler(slow, trio.current_time())
+            return await store.put_object(container, "o", Attributes("x/y", {}, {}), body)
+
+        record = await scene.worker.call(put)
+        far = scene.cluster.machines[slow]
+        with closing(far.disk.open(far.folder(slow).payloads.path(record.payload_id))) as file:
+            assert file.size() > record.size_bytes == 400_000
+
+    play(Shape(3, 1, 3, 1), story)
 
 
 def test_payloads_beyond_the_backlog_are_left_to_repair(monkeypatch):
