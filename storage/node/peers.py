@@ -239,6 +239,7 @@ class Peers:
             if known.epoch != epoch:
                 note_activity()
             known.epoch = int(epoch)
+            known.peer.round_trip_s = min(known.link.recent(known.heard_at))
             known.is_met = True
             self._meetings.unpark_all()
         except (RpcError, AttributeError, TypeError, ValueError) as error:

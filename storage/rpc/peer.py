@@ -33,6 +33,9 @@ class Peer:
         settings: limits.
         node_id: the id that the other side must have, if any.
         tls: if given, connections use TLS.
+
+    Attributes:
+        round_trip_s: the shortest recent one, if the owner measures it. Load does not raise it.
     """
 
     def __init__(
@@ -45,6 +48,7 @@ class Peer:
         tls: RpcTls | None = None,
     ) -> None:
         self.address = address
+        self.round_trip_s = 0.0
         dial = _Dial(world, identity, address, settings, node_id, tls)
         self._small = _Link(dial, is_lazy=False)
         self._bulk = [_Link(dial, is_lazy=True) for _ in range(settings.bulk_connections)]

@@ -158,7 +158,9 @@ class RemoteReplica:
             arguments: tuple[Any, ...] = (self._number, self._device_id, write_id)
             if UPLOAD_MODES.name in connection.hello.features:
                 arguments += (int(mode),)
-            return await create_upload(connection, arguments, place, self._write_deadline_s)
+            return await create_upload(
+                connection, arguments, place, self._write_deadline_s, self._peer.round_trip_s
+            )
         except errors.NoRoomError as error:
             raise disk_error("create", place, error) from error
         except errors.RpcError as error:

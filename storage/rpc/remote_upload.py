@@ -18,6 +18,10 @@ from storage.rpc.errors import NoRoomError, RpcError
 
 WINDOW_PIECES = 2
 """Pieces that may be sent before they are written: enough to keep disk and network busy."""
+WINDOW_BYTES_MAX = 9 * 1024 * 1024
+"""A part of 8 MiB, the default of AWS's clients, fits with its framing."""
+LINK_BYTES_PER_S = 512 * 1024 * 1024
+"""On a long link, a connection's uploads also share a window of a round trip at this rate."""
 PIECE_BYTES_MAX = 2 * 1024 * 1024
 """Longer data is split. Heartbeats wait behind a piece, so it must cross a slow link in time."""
 
@@ -30,9 +34,18 @@ class RemoteUpload:
         number: the number of the upload on the other side.
         place: the name of the device, for messages.
         deadline_s: time limit for the answer to a piece.
+        round_trip_s: of the link.
     """
 
-    def __init__(self, connection: Connection, number: int, place: str, deadline_s: float) -> None:
+    def __init__(
+        self,
+        connection: Connection,
+        number: int,
+        place: str,
+        deadline_s: float,
+        round_trip_s: float,
+    ) -> None:
+        self._window_bytes = min(int(round_trip_s * LINK_BYTES_PER_S), WINDOW_BYTES_MAX)
         self._connection = connection
         self._number = number
         self._place = place
@@ -55,7 +68,7 @@ class RemoteUpload:
 
     async def _write(self, piece: memoryview) -> None:
         try:
-            while len(self._pieces) >= WINDOW_PIECES:
+            while len(self._pieces) >= WINDOW_PIECES and not self._fits(len(piece)):
                 await self._settle()
             deadline = trio.current_time() + self._deadline_s
             if self._connection.is_full:
@@ -66,6 +79,12 @@ class RemoteUpload:
             raise disk_error("write", self._place, error) from error
         self._pieces.append(call)
         self._size_bytes += len(piece)
+
+    def _fits(self, size_bytes: int) -> bool:
+        """Return whether a piece fits into this upload's share of the window."""
+        for call in self._pieces:
+            size_bytes += call.size_bytes
+        return size_bytes * self._connection.users <= self._window_bytes
 
     async def drain(self) -> None:
         """Wait for the answers to all pieces; see `Upload.drain`."""
@@ -112,7 +131,11 @@ class RemoteUpload:
 
 
 async def create_upload(
-    connection: Connection, arguments: tuple[Any, ...], place: str, deadline_s: float
+    connection: Connection,
+    arguments: tuple[Any, ...],
+    place: str,
+    deadline_s: float,
+    round_trip_s: float,
 ) -> RemoteUpload:
     """Begin an upload; raises RpcError.
 
@@ -137,7 +160,7 @@ async def create_upload(
     except BaseException:
         connection.users -= 1
         raise
-    return RemoteUpload(connection, call.reply.value, place, deadline_s)
+    return RemoteUpload(connection, call.reply.value, place, deadline_s, round_trip_s)
 
 
 def _abandon_created(connection: Connection, deadline_s: float, call: Call) -> None:

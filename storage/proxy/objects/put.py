@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 from typing import Final, NamedTuple
 
 from atoll.cohort import keep_step
@@ -205,8 +206,8 @@ class Puts:
     ) -> ObjectRecord:
         """Make the files durable first, and remove them if surely no record names them."""
         try:
-            published = await files.publish(record)
-            await charge.confirm(record.counted_size_bytes)
+            publish = partial(files.publish, record)
+            published = await charge.confirm_after(publish, record.counted_size_bytes)
         except BaseException:
             await files.discard()
             raise

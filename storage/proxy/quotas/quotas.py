@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from functools import partial
 from types import TracebackType
-from typing import Final
+from typing import Final, TypeVar
 
 import trio
 
@@ -52,9 +52,10 @@ from storage.proxy.quotas.usage import Usages
 from storage.proxy.registers.recorder import Judge
 
 LOOK_AGAIN_S: Final = 0.1
-"""If an upload takes longer than this, quotas that were set meanwhile apply to it too."""
+"""If a body takes longer than this, quotas that were set meanwhile apply to it too."""
 _ROUND_INTERVAL_S: Final = 0.25
 _STOP_DEADLINE_S: Final = 2.0
+T = TypeVar("T")
 
 log = get_logger()
 
@@ -144,6 +145,15 @@ class Charge:
 
         return guarded
 
+    async def confirm_after(self, step: Callable[[], Awaitable[T]], size_bytes: int) -> T:
+        """Run a step that follows the body's end, and `confirm`. Its lookups overlap the step."""
+        if self._quotas.now_s() - self._began_s > LOOK_AGAIN_S:
+            result, _ = await both(step, self._look_again)
+        else:
+            result = await step()
+        await self._cover_exactly(size_bytes)
+        return result
+
     async def confirm(self, size_bytes: int) -> None:
         """Charge the object's final size. From now on it may be stored.
 
@@ -153,6 +163,9 @@ class Charge:
         """
         if self._quotas.now_s() - self._began_s > LOOK_AGAIN_S:
             await self._look_again()
+        await self._cover_exactly(size_bytes)
+
+    async def _cover_exactly(self, size_bytes: int) -> None:
         for one in self._limited:
             one.trim(size_bytes)
             await one.cover(size_bytes)

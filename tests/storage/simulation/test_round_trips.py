@@ -144,7 +144,8 @@ def test_versions_that_changed_after_their_prefetch_are_listed_correctly(status,
     assert [one["Size"] for one in run_sites(work)] == sizes
 
 
-def test_round_trips_of_large_parts(monkeypatch):
+@pytest.mark.parametrize("round_trip_s", [0.02, 0.12])
+def test_round_trips_of_large_parts(monkeypatch, round_trip_s):
     monkeypatch.setattr(network, "WINDOW_BYTES", 2**30)  # so that only the protocol takes time
 
     async def work(sites, links):
@@ -159,11 +160,12 @@ def test_round_trips_of_large_parts(monkeypatch):
             return trio.current_time() - began
 
         sites[0].store.payloads.intakes._settings = EngineSettings()  # pieces of the real size
-        await links.change(0.02)
+        await links.change(round_trip_s)
+        await trio.sleep(30)  # until no recent probe is faster
         await send(2)  # opens the connections for large bodies
-        return {size_mib: round(await send(size_mib) / 0.02, 1) for size_mib in (1, 3, 5)}
+        return {mib: round(await send(mib) / round_trip_s, 1) for mib in (1, 5, 8)}
 
-    assert run_sites(work) == {1: 4, 3: 5, 5: 6}
+    assert run_sites(work) == {1: 4, 5: 5, 8: 5}
 
 
 def test_a_repeated_deletion_of_a_policy_is_acknowledged_only_once_it_applies():
