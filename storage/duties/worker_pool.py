@@ -12,13 +12,12 @@ from storage.model.errors import StoreError
 from storage.proxy.payloads.fanout import FAILURES
 
 T = TypeVar("T")
-DISTANT_S = 0.005
 DISTANT_FACTOR = 4
 
 
-def workers_for(near_workers: int, round_trip_s: float) -> int:
+def workers_for(near_workers: int, is_distant: bool) -> int:
     """Return how many jobs to run against a peer: those of a distant one mostly wait in transit."""
-    return near_workers * (DISTANT_FACTOR if round_trip_s >= DISTANT_S else 1)
+    return near_workers * (DISTANT_FACTOR if is_distant else 1)
 
 
 async def work_off(jobs: Iterable[T], work: Callable[[T], Awaitable[None]], workers: int) -> None:

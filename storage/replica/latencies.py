@@ -22,6 +22,7 @@ TIE_RATIO: Final = 1.5
 TIE_S: Final = 0.001
 """Devices within this ratio and margin of each other count as equally fast."""
 SLOW_RATIO: Final = 3.0
+DISTANT_S: Final = 0.005
 UNMEASURED_DELAY_S: Final = 0.25
 OWN_LIMIT_S_MAX: Final = 0.02
 """A device that is only compared with itself may have been slow all along."""
@@ -73,6 +74,12 @@ class DeviceLatencies:
         """Return the round-trip time to a device's node; 0 if it is local or unknown."""
         link = self._links.get(number)
         return 0.0 if link is None else link.expected_s(now_s)
+
+    def is_distant(self, number: int) -> bool:
+        """Tell whether a device's node is far away. A few slow probes may only show load."""
+        link = self._links.get(number)
+        round_trips_s = [] if link is None else link.recent(trio.current_time())
+        return min(round_trips_s or [0.0]) >= DISTANT_S
 
     def longest_round_trip_s(self, numbers: Iterable[int]) -> float:
         """Return the round-trip time to the farthest of some devices."""

@@ -17,7 +17,7 @@ from storage.device.ledger import Damage
 from storage.duties.copying import copy_record
 from storage.duties.duty import Duty
 from storage.duties.failures import isolate
-from storage.duties.worker_pool import work_off
+from storage.duties.worker_pool import work_off, workers_for
 from storage.placement.voters import Placement
 from storage.replica import reads
 from storage.replica.interface import Replica
@@ -108,7 +108,8 @@ class DamageRepair:
                 self._retries[damage.key] = _Retry(at_s, delay_s)
                 report.left += 1
 
-        await work_off(damages, repair, REPAIRS_AT_ONCE)
+        is_distant = bool(damages) and any(map(self._latencies.is_distant, self._replicas))
+        await work_off(damages, repair, workers_for(REPAIRS_AT_ONCE, is_distant))
         return report
 
     async def _mend(self, damage: Damage) -> bool:

@@ -104,9 +104,9 @@ class ObjectRepair:
         report = ObjectReport()
         spans = self._spans(peer, policy, ranges, is_settled, until, report)
         self._duty.progress.begin(len(ranges))
-        round_trip_s = self._latencies.round_trip_s(peer.number, trio.current_time())
-        self._large_files.total_tokens = workers_for(LARGE_FILES_AT_ONCE, round_trip_s)
-        await work_off(spans, self._bring_span, workers_for(SPANS_AT_ONCE, round_trip_s))
+        is_distant = self._latencies.is_distant(peer.number)
+        self._large_files.total_tokens = workers_for(LARGE_FILES_AT_ONCE, is_distant)
+        await work_off(spans, self._bring_span, workers_for(SPANS_AT_ONCE, is_distant))
         self._duty.progress.end()
         return report
 

@@ -198,8 +198,7 @@ class RowRepair:
                 for at, (stop, theirs), (_, held) in zip(begins, ranges, mine, strict=False)
                 if theirs.digest != held.digest
             ]
-            round_trip_s = self._latencies.round_trip_s(rows.peer.number, trio.current_time())
-            workers = workers_for(RANGES_AT_ONCE, round_trip_s)
+            workers = workers_for(RANGES_AT_ONCE, self._latencies.is_distant(rows.peer.number))
             await work_off(differing, partial(self._bring_range, rows), workers)
             start = begins[-1] or None
 

@@ -8,6 +8,7 @@ import trio.testing
 from storage.duties.copying import copy_record
 from storage.duties.duty import free_duty
 from storage.model.errors import UnavailableError
+from storage.model.latency import Meter
 from storage.model.listing import Query
 from storage.model.mutation import (
     MarkDamaged,
@@ -461,6 +462,9 @@ async def test_more_large_files_are_copied_at_once_from_a_distant_peer(
             await put(env, str(name), LARGE)
         env.devices[2].replica.failed = None
         pass_time(env, 60)
-        env.voters.latencies.payloads.round_trip_s = lambda *_: round_trip_s
+        link = Meter()
+        for probe_s in (round_trip_s, *[0.03] * 5):  # the later ones waited for the CPU
+            link.record(trio.current_time() - probe_s, trio.current_time())
+        env.voters.latencies.links.update({0: link, 1: link})
         await replicator_of(env, 2).run_once()
         assert sum(at_s < starts_s[0] + 0.9 for at_s in starts_s) == files
