@@ -78,6 +78,10 @@ class NativeStream:
         """Return the socket's descriptor, or -1 once it is closed."""
         return self._socket.descriptor()
 
+    def packet_counts(self) -> tuple[int, int]:
+        """See `SocketStream.packet_counts`."""
+        return self._socket.packet_counts()
+
     async def secure(self, tls: NativeTls, *, server_side: bool = False) -> None:
         """Do the TLS handshake. On cancel: the stream cannot be used any more.
 

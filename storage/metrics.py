@@ -147,10 +147,16 @@ LINK_LATENCY = Metric(
     "Shortest recent round trip between two nodes. The leading node reports all.",
     ("node", "peer"),
 )
+LINK_LOSS = Metric(
+    "atoll_link_loss_ratio",
+    "gauge",
+    "Share of recent packets between two nodes that were lost.",
+    ("node", "peer"),
+)
 LINK_SLOW = Metric(
     "atoll_link_slow",
     "gauge",
-    "1 if a link is much slower than comparable ones.",
+    "1 if a link has much more delay or loss than comparable ones.",
     ("node", "peer"),
 )
 HEDGED_READS = Metric(
@@ -269,6 +275,7 @@ METRICS = (
     DEVICE_LATENCY,
     DEVICE_SLOW,
     LINK_LATENCY,
+    LINK_LOSS,
     LINK_SLOW,
     HEDGED_READS,
     DEVICE_FILLING,

@@ -23,6 +23,8 @@ from atoll.world.unix_address import unix_address
 RECEIVE_SIZE_BYTES = 256 * 1024
 LISTEN_BACKLOG = 512
 _PIECES_MAX = 1024  # of sendmsg(2)
+_TCP_INFO = struct.Struct("=100xI52xI56xI")
+"""`tcpi_total_retrans`, `tcpi_data_segs_out` and `tcpi_dsack_dups` of <linux/tcp.h>."""
 
 
 class SocketStream:
@@ -113,6 +115,18 @@ class SocketStream:
     def receive_up_to(self, size_bytes: int) -> None:
         """Limit what `receive` returns at once."""
         self._receive_bytes = size_bytes
+
+    def packet_counts(self) -> tuple[int, int]:
+        """Return how many TCP segments with data were sent and lost; zeroes if that is unknown.
+
+        A retransmission that the other side reports as a duplicate was no loss.
+        """
+        try:
+            info = self._sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
+            retransmitted, sent, duplicates = _TCP_INFO.unpack(info)
+        except (OSError, struct.error):  # closed, a Unix socket, or Linux before 4.19
+            return 0, 0
+        return sent, retransmitted - duplicates
 
     def descriptor(self) -> int:
         """Return the socket's descriptor, for native code."""

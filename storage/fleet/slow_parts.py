@@ -5,12 +5,13 @@ A device is timed on its own node, so neither its distance nor a slow link count
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from statistics import median_high
 from typing import Any, Final, NamedTuple
 
 from atoll.status import MEASURES
-from storage.model.latency import DISK_TIMES, ROUND_TRIPS, SLOW_S_MIN
+from storage.model.latency import DISK_TIMES, PACKETS, ROUND_TRIPS, SLOW_S_MIN, is_lossy
 from storage.node.report import Report, keeper_status, roster_of, spaces_of
 from storage.placement.device_classes import class_of
 from storage.placement.node_file import rpc_address
@@ -21,6 +22,7 @@ EVIDENCE_S_MIN: Final = 1.0
 """A device's recent operations must have taken so long together; less may be a single hiccup."""
 
 Reports = Mapping[str, Report | None]
+_Ends = tuple[str, str]
 
 
 class DeviceLatency(NamedTuple):
@@ -33,12 +35,22 @@ class DeviceLatency(NamedTuple):
 
 
 class LinkLatency(NamedTuple):
-    """The round trip between two nodes, and that of the best comparable link if it is slow."""
+    """The round trip between two nodes, and that of the best comparable link if it is slow.
+
+    `loss` and `usual_loss` are the same for the share of packets that are lost.
+    """
 
     node: str
     peer: str
     latency_s: float
     usual_s: float | None
+    loss: float
+    usual_loss: float | None
+
+    @property
+    def is_slow(self) -> bool:
+        """Whether its delay or its loss stands out."""
+        return self.usual_s is not None or self.usual_loss is not None
 
 
 def device_latencies(rings: Rings, reports: Reports) -> Iterator[DeviceLatency]:
@@ -65,17 +77,32 @@ def device_latencies(rings: Rings, reports: Reports) -> Iterator[DeviceLatency]:
 def link_latencies(rings: Rings, reports: Reports) -> Iterator[LinkLatency]:
     """Compare each link with the others that join the same sites, or that stay within a site."""
     sites, name = _sites(rings, reports), roster_of(reports).name
-    groups: dict[frozenset[object], dict[tuple[str, str], float]] = {}
+    groups: dict[frozenset[object], dict[_Ends, float]] = {}
     for address, measures in _measures(reports):
         for peer, latency_s in measures.get(ROUND_TRIPS, {}).items():
             if address in sites and peer in sites:
                 links = groups.setdefault(frozenset({sites[address]} ^ {sites[peer]}), {})
                 ends = min(address, peer), max(address, peer)
                 links[ends] = min(latency_s, links.get(ends, latency_s))
+    sent, lost = _packet_counts(reports)
     for links in groups.values():
-        best_s = min(links.values())
-        for (address, peer), latency_s in sorted(links.items()):
-            yield LinkLatency(name(address), name(peer), latency_s, _if_slow(latency_s, best_s))
+        losses = {ends: lost[ends] / sent[ends] for ends in links if sent[ends]}
+        best_s, best_loss = min(links.values()), min(losses.values(), default=0.0)
+        for ends, latency_s in sorted(links.items()):
+            usual_s, loss = _if_slow(latency_s, best_s), losses.get(ends, 0.0)
+            usual_loss = best_loss if is_lossy(sent[ends], lost[ends], best_loss) else None
+            yield LinkLatency(name(ends[0]), name(ends[1]), latency_s, usual_s, loss, usual_loss)
+
+
+def _packet_counts(reports: Reports) -> tuple[Counter[_Ends], Counter[_Ends]]:
+    """Return the packets sent and lost on each link, in both directions."""
+    sent, lost = Counter[_Ends](), Counter[_Ends]()
+    for address, measures in _measures(reports):
+        for peer, counts in measures.get(PACKETS, {}).items():
+            ends = min(address, peer), max(address, peer)
+            sent[ends] += counts[0]
+            lost[ends] += counts[1]
+    return sent, lost
 
 
 def slow_findings(rings: Rings, reports: Reports) -> list[tuple[str, str]]:
@@ -85,11 +112,15 @@ def slow_findings(rings: Rings, reports: Reports) -> list[tuple[str, str]]:
         if usual_s is not None:
             times = f"a {operation} takes {_ms(latency_s)}, and {_ms(usual_s)} on similar devices"
             findings[f"device {number}"] = "device_slow", times
-    for node, peer, latency_s, usual_s in link_latencies(rings, reports):
-        if usual_s is not None:
+    for node, peer, latency_s, usual_s, loss, usual_loss in link_latencies(rings, reports):
+        link = f"the link between {node} and {peer}"
+        if usual_loss is not None:
+            shares = f"{loss:.1%} of packets are lost, and {usual_loss:.1%} between other nodes"
+            findings[link] = "link_slow", shares
+        elif usual_s is not None:
             times = f"a round trip takes {_ms(latency_s)}, and {_ms(usual_s)} between other nodes"
             hint = "if that is expected, set storage.distant_zones"
-            findings[f"the link between {node} and {peer}"] = "link_slow", f"{times}; {hint}"
+            findings[link] = "link_slow", f"{times}; {hint}"
     return [(check, f"{part} is slow: {text}") for part, (check, text) in findings.items()]
 
 

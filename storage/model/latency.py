@@ -10,12 +10,17 @@ DISK_TIMES: Final = "disk_times"
 """In a process's measures: rows of device, operation, count and total seconds."""
 ROUND_TRIPS: Final = "round_trips"
 """In a process's measures: the shortest recent round trip in seconds, by the peer's address."""
+PACKETS: Final = "packets"
+"""In a process's measures: the packets recently sent and lost, by the peer's address."""
 SAMPLES_MAX: Final = 128
 SAMPLES_MIN: Final = 4
 WINDOW_S: Final = 40.0
 SLOW_S_MIN: Final = 0.02
 """Health reports no device or link that is faster."""
 SLOW_LINK_FOR_S: Final = 25.0
+LOSS_MIN: Final = 0.02
+LOSS_RATIO: Final = 5.0
+LOST_PACKETS_MIN: Final = 5
 FRESH_S: Final = 10.0
 """Estimates expire, so that a device that was avoided gets another request."""
 REFRESH_SAMPLES: Final = 32
@@ -103,6 +108,31 @@ class Meter:
     def recent(self, now_s: float, window_s: float = WINDOW_S) -> list[float]:
         """Return the last latencies within a window. Other threads may record meanwhile."""
         return [latency_s for at_s, latency_s in self._samples.copy() if at_s > now_s - window_s]
+
+
+class PacketLoss:
+    """The recent packet loss on a link, from samples of a connection's counters."""
+
+    def __init__(self) -> None:
+        self._samples: deque[tuple[float, int, int]] = deque(maxlen=SAMPLES_MAX)
+
+    def record(self, sent: int, lost: int, now_s: float) -> None:
+        """Record the counters. Those of a new connection start again at zero."""
+        if self._samples and sent < self._samples[-1][1]:
+            self._samples.clear()
+        self._samples.append((now_s, sent, lost))
+
+    def recent(self, now_s: float) -> tuple[int, int]:
+        """Return how many packets were sent and lost within `WINDOW_S`."""
+        samples = [one for one in self._samples if one[0] > now_s - WINDOW_S]
+        if not samples:
+            return 0, 0
+        return samples[-1][1] - samples[0][1], max(0, samples[-1][2] - samples[0][2])
+
+
+def is_lossy(sent: int, lost: int, best_loss: float) -> bool:
+    """Tell whether a link loses a far larger share of its packets than the best one."""
+    return lost >= LOST_PACKETS_MIN and lost > sent * max(LOSS_RATIO * best_loss, LOSS_MIN)
 
 
 def shortest_round_trip_s(link: Meter, now_s: float) -> float | None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import trio
 
 from storage.model.activity import DEVICE_RATES
-from storage.model.latency import DISK_TIMES, ROUND_TRIPS, shortest_round_trip_s
+from storage.model.latency import DISK_TIMES, PACKETS, ROUND_TRIPS, shortest_round_trip_s
 from storage.node.node import Node
 
 
@@ -27,4 +27,5 @@ def latency_measures(node: Node) -> dict[str, object]:
             for number, one in node.local.by_number.items()
         },
         ROUND_TRIPS: {at: one for at, one in links.items() if one is not None},
+        PACKETS: {at: one.loss.recent(now_s) for at, one in node.peers.known.items()},
     }

@@ -19,7 +19,7 @@ from atoll.log import get_logger
 from atoll.ticking import note_activity, rest
 from atoll.world import World
 from ring import Device
-from storage.model.latency import Meter
+from storage.model.latency import Meter, PacketLoss
 from storage.placement.epochs import Epochs
 from storage.placement.node_file import NodeIdentity, rpc_address
 from storage.placement.rings import Rings
@@ -70,6 +70,7 @@ class Known:
         heard_at: when it last reported, by trio's clock.
         is_met: whether it has ever answered.
         link: the round trips of the requests for its state.
+        loss: of the connection for small calls. Large transfers would cause loss themselves.
     """
 
     peer: Peer
@@ -80,6 +81,7 @@ class Known:
     heard_at: float = -math.inf
     is_met: bool = False
     link: Meter = field(default_factory=Meter)
+    loss: PacketLoss = field(default_factory=PacketLoss)
 
 
 class Peers:
@@ -236,6 +238,8 @@ class Peers:
             known.latest_ahead_s = latest_ms / 1e3 - between_ns / 1e9
             known.heard_at = trio.current_time()
             known.link.record(asked_s, known.heard_at)
+            if (connection := known.peer.ready) is not None:
+                known.loss.record(*connection.packet_counts(), known.heard_at)
             if known.epoch != epoch:
                 note_activity()
             known.epoch = int(epoch)

@@ -51,8 +51,9 @@ def report_latencies(metrics: Metrics, healer: Healer) -> None:
         {(one.node, one.peer): one.latency_s for one in links}
     )
     metrics.gauge(table.LINK_SLOW).set_all(
-        {(one.node, one.peer): int(one.usual_s is not None) for one in links}
+        {(one.node, one.peer): int(one.is_slow) for one in links}
     )
+    metrics.gauge(table.LINK_LOSS).set_all({(one.node, one.peer): one.loss for one in links})
 
 
 def report_audits(metrics: Metrics, audits: AuditAges) -> None:

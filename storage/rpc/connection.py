@@ -206,6 +206,10 @@ class Connection:
         """Whether calls are queued and will be sent together."""
         return self._wire.has_mail
 
+    def packet_counts(self) -> tuple[int, int]:
+        """Return how many packets this side has sent, and how many of them were lost."""
+        return self._wire.packet_counts()
+
     async def room(self, deadline: float) -> None:
         """Wait until one more call may be in flight.
 

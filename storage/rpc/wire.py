@@ -103,6 +103,10 @@ class Wire:
         """Whether messages are queued, and the write before them is not blocked."""
         return bool(self._pieces) and self.sending_since == math.inf
 
+    def packet_counts(self) -> tuple[int, int]:
+        """See `SocketStream.packet_counts`."""
+        return (0, 0) if self._receiver is None else self._receiver.packet_counts()
+
     def hold(self) -> None:
         """Queue messages without waking `run`. Call `release` before any task waits for them."""
         self._is_held = True

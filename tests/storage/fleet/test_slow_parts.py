@@ -7,7 +7,7 @@ import pytest
 
 from storage.device.timing import DiskTimer
 from storage.fleet.slow_parts import slow_findings
-from storage.model.latency import Meter, shortest_round_trip_s
+from storage.model.latency import Meter, PacketLoss, shortest_round_trip_s
 from tests.storage.fleet.fleet_samples import address, first_rings
 
 NODES = range(4)
@@ -24,14 +24,17 @@ def findings(
     zones=NODES,
     distant=(),
     count=50,
+    lost=(0,) * 4,
+    sent=100,
 ):
     def report(n):
         disk = {"device": n, "total_bytes": 1, "file_system": disks[n]}
         links = {address(m): 0.0003 + max(far_s[n], far_s[m]) for m in NODES if m != n}
+        packets = {address(m): [sent, max(lost[n], lost[m])] for m in NODES if m != n}
         roles = {
             "disk": disk
             | {"measures": {"disk_times": [[n, "commit", count, count * commit_s[n]]]}},
-            "worker": {"measures": {"round_trips": links}},
+            "worker": {"measures": {"round_trips": links, "packets": packets}},
             "keeper": {"measures": {"distant_zones": distant}} if n else {},
         }
         return {"roles": [{"role": k, "phase": "running", "status": v} for k, v in roles.items()]}
@@ -60,6 +63,10 @@ def test_the_links_of_a_far_node_are_named_and_its_device_is_not(zones):
         pytest.param({"commit_s": ONE_SLOW, "classes": "sshs"}, id="a hard disk beside SSDs"),
         pytest.param({"commit_s": ONE_SLOW, "disks": "aaaa"}, id="one file system"),
         pytest.param({"commit_s": ONE_SLOW, "count": 1}, id="a hiccup"),
+        pytest.param({"lost": (3, 3, 4, 6)}, id="uniform loss"),
+        pytest.param({"lost": (0, 0, 0, 2), "sent": 20}, id="a few lost packets"),
+        pytest.param({"lost": (0, 0, 0, 50), "sent": 10_000}, id="slight loss"),
+        pytest.param({"lost": (0, 0, 0, 5), "distant": [3]}, id="loss to a declared zone"),
         pytest.param({"far_s": ONE_FAR, "distant": [3]}, id="a declared zone"),
         pytest.param({"far_s": ONE_FAR, "zones": (1, 1, 1, 2)}, id="a second site"),
     ],
@@ -95,3 +102,20 @@ def test_a_long_round_trip_is_reported_only_if_it_lasts(latency_s, probes_at_s, 
     for now_s in probes_at_s:
         link.record(now_s - latency_s, now_s)
     assert shortest_round_trip_s(link, now_s) == reported_s
+
+
+def test_the_links_of_a_node_that_loses_packets_are_named():
+    ending = f"{address(3)} is slow: 5.0% of packets are lost, and 0.0% between other nodes"
+    assert [one.endswith(ending) for _, one in findings(lost=(0, 0, 0, 5))] == [True] * 3
+
+
+def test_loss_counts_for_less_than_a_minute_and_only_on_one_connection():
+    loss = PacketLoss()
+    for now_s in range(100):
+        loss.record(10 * now_s, min(now_s, 50), now_s)
+        if now_s == 30:
+            assert loss.recent(now_s) == (300, 30)
+    assert loss.recent(100) == (380, 0)
+    loss.record(3, 0, 100)
+    loss.record(9, 1, 101)
+    assert loss.recent(101) == (6, 1)
