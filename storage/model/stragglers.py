@@ -39,11 +39,14 @@ class Stragglers:
     Attributes:
         writes: how many are under way; their callers count them. They share each charge, so that
             one stall costs its duration only once.
+        lossy: devices whose links lose packets. Their stalls are too rare to use up the credit,
+            so they never get more patience than on probation.
     """
 
     def __init__(self, credit_s: float) -> None:
         self.credit_s = credit_s
         self.writes = 0
+        self.lossy: set[int] = set()
         self._accounts: dict[int, _Account] = {}  # only those without their full credit
         self._failed_at_s: dict[int, float] = {}
 
@@ -62,7 +65,10 @@ class Stragglers:
         if self.is_straggler(number, now_s):
             return 0.0
         account = self._accounts.get(number)
-        return quorum_s + MARGIN_S + (self.credit_s if account is None else account.credit_s)
+        credit_s = self.credit_s if account is None else account.credit_s
+        if number in self.lossy:
+            credit_s = min(credit_s, PROBATION_SHARE * self.credit_s)
+        return quorum_s + MARGIN_S + credit_s
 
     def record(self, number: int, quorum_s: float, lag_s: float, now_s: float) -> None:
         """Record that a device finished `lag_s` after the quorum; 0 if it was part of it."""

@@ -242,6 +242,7 @@ async def open_node(
         )
         watch = ClockWatch(world.clock, clock, peers.known, settings.clock_drift_ms_max)
         voters = Voters(replicas, settings.write_deadline_s, peers.links)
+        voters.latencies.uploads.lossy = peers.lossy
         hasher = PathHasher(bytes.fromhex(cluster.hash_salt))
         store = Store(world, clock, hasher, placement, voters, _engine_settings(config))
         load(MASTER_KEYS)(store, data)

@@ -19,7 +19,7 @@ from atoll.log import get_logger
 from atoll.ticking import note_activity, rest
 from atoll.world import World
 from ring import Device
-from storage.model.latency import Meter, PacketLoss
+from storage.model.latency import Meter, PacketLoss, is_lossy
 from storage.placement.epochs import Epochs
 from storage.placement.node_file import NodeIdentity, rpc_address
 from storage.placement.rings import Rings
@@ -131,6 +131,7 @@ class Peers:
         self._changed = trio.Event()
         self._meetings = trio.lowlevel.ParkingLot()
         self.links: dict[int, Meter] = {}  # by device
+        self.lossy: set[int] = set()  # the devices whose links lose packets
         self.known: dict[str, Known] = {}
         self.secret = secret or Versions.of(cluster).current
         self.identity = Identity(self._hello, Derived(self.secret, handshake_key))
@@ -222,6 +223,19 @@ class Peers:
                 )
         return trusted
 
+    def _measure(self, known: Known, asked_s: float, now_s: float) -> None:
+        """Update a link's round trip and loss after a probe."""
+        known.link.record(asked_s, now_s)
+        known.peer.round_trip_s = min(known.link.recent(now_s))
+        if (connection := known.peer.ready) is not None:
+            known.loss.record(*connection.packet_counts(), now_s)
+        self.lossy.difference_update(known.devices)
+        counts = known.loss.recent(now_s)
+        if is_lossy(*counts, 0.0):
+            links = (one.loss.recent(now_s) for one in self.known.values())
+            if is_lossy(*counts, min((lost / sent for sent, lost in links if sent), default=0.0)):
+                self.lossy.update(known.devices)
+
     async def _look(self, address: str, known: Known) -> None:
         """Ask a node for its state."""
         clock = self._world.clock
@@ -237,13 +251,10 @@ class Peers:
             known.clock_ahead_s = (wall_ns - between_ns) / 1e9
             known.latest_ahead_s = latest_ms / 1e3 - between_ns / 1e9
             known.heard_at = trio.current_time()
-            known.link.record(asked_s, known.heard_at)
-            if (connection := known.peer.ready) is not None:
-                known.loss.record(*connection.packet_counts(), known.heard_at)
+            self._measure(known, asked_s, known.heard_at)
             if known.epoch != epoch:
                 note_activity()
             known.epoch = int(epoch)
-            known.peer.round_trip_s = min(known.link.recent(known.heard_at))
             known.is_met = True
             self._meetings.unpark_all()
         except (RpcError, AttributeError, TypeError, ValueError) as error:

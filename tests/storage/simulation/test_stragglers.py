@@ -13,6 +13,7 @@ from storage.ledger.ledger import Ledger
 from storage.proxy.agreement import backlog
 from storage.proxy.engine import Attributes, BytesBody
 from storage.proxy.payloads import upload
+from storage.rpc.connection import Connection
 from storage.simulation import cluster, machine
 from storage.simulation.cluster import Shape
 from tests.storage.fleet.test_healer import kill, play
@@ -216,3 +217,22 @@ def test_a_device_that_is_removed_during_a_request_counts_as_absent(kind):
         assert await scene.worker.call(lambda store: store.object(container, "3"))
 
     play(FOUR, story)
+
+
+@pytest.mark.parametrize("is_uniform", [False, True])
+def test_an_upload_waits_for_a_stall_unless_that_link_alone_loses_packets(monkeypatch, is_uniform):
+    async def story(scene):
+        def packet_counts(connection):
+            seconds = int(trio.current_time())
+            return 100 * seconds, 5 * seconds * (is_uniform or connection.name.endswith(address))
+
+        client = Client(scene, *KINDS["streamed"])
+        await trio.sleep(2)
+        await client.put(1)
+        address = next(at for at, one in scene.worker.node.peers.known.items() if 0 in one.devices)
+        monkeypatch.setattr(Connection, "packet_counts", packet_counts)
+        await trio.sleep(5)  # two probes
+        assert impair(scene, "link") == 0
+        assert (max(await client.put(1)) > DELAY_S) == is_uniform
+
+    play(Shape(3, 1, 3, 1), story)
