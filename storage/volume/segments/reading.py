@@ -62,6 +62,7 @@ class Readers:
         self._readers: WeakValueDictionary[str, Reader] = WeakValueDictionary()
         self._local_devices: set[int] = set()
         self.detours: dict[tuple[Reader, int], Site] = {}
+        self.postponed: set[tuple[Reader, int]] = set()  # segments to relocate in the background
         copies.on_remove = self._forget
         if self.devices.is_native:
             nursery.start_soon(self._end_detours)
@@ -73,7 +74,8 @@ class Readers:
             await rest(RETURN_INTERVAL_S)
             usable = {one for one in set(self.detours.values()) if not self.devices.is_avoided(one)}
             due = [key for key, site in self.detours.items() if site in usable][:limit]
-            for reader, number in due:
+            postponed, self.postponed = self.postponed, set()
+            for reader, number in (*due, *postponed):
                 await reader.relocate(number)
             limit = min(4 * limit, RETURNS_MAX) if due else 1
 
@@ -248,7 +250,7 @@ class Reader:
         numbers = {one >> SEGMENT_SHIFT for one in places if one}
         await gather(self._source, [one for one in numbers if one not in self._sources])
         missing = await self._read_native(words, data)
-        moved = [number for number in missing if not self._is_returning(number)]
+        moved = [number for number in missing if not self._postpone_relocation(number)]
         if self._devices.is_native and any(await gather(self.relocate, moved)):
             missing = await self._read_native(words, data)
         lost = await gather(partial(self._search, places, data), missing.items())
@@ -274,10 +276,16 @@ class Reader:
                 self.files.set(number, location)
         return location is not None
 
-    def _is_returning(self, number: int) -> bool:
-        """Tell whether `Readers` is about to try a bypassed device; no read waits for that."""
+    def _postpone_relocation(self, number: int) -> bool:
+        """Leave a segment to `Readers` if a bypassed device explains a miss; return whether so."""
         site = self._readers.detours.get((self, number))
-        return site is not None and not self._devices.is_avoided(site)
+        if site is None:
+            return False
+        if self._devices.is_avoided(site):
+            if not self._sources[number].lacks_fragments:
+                return False
+            self._readers.postponed.add((self, number))
+        return True
 
     def _note_detour(self, number: int, source: Source) -> None:
         self._readers.detours.pop((self, number), None)

@@ -29,11 +29,13 @@ class Source:
         version: differs once the segment has moved.
         located_at: when its files were last looked for, by trio's clock.
         bypassed: a nearer device that was avoided then.
+        lacks_fragments: whether only some of its data fragments were found then.
     """
 
     version: object = None
     located_at = 0.0
     bypassed: Site | None = None
+    lacks_fragments = False
 
     def slot(self, place: int) -> int | None:
         """Return the position of a block for `fallbacks`; None if it is not stored."""
@@ -54,6 +56,7 @@ class Source:
         devices.latency.add_holders(site for one in holders for site in one.sites)
         files = await gather(devices.find_payload, holders)
         self.bypassed = next(filter(None, (devices.bypassed(one.sites) for one in holders)), None)
+        self.lacks_fragments = any(files) and not all(files)
         if not any(files):
             return None
         return Location(files, found.size_bytes, piece_bytes, offset, bitmap)

@@ -201,3 +201,15 @@ async def test_a_slow_device_is_bypassed_until_it_recovers(tmp_path, monkeypatch
         rig.calls.clear()
         await read_all(client)
         assert rig.calls["store"] == 0
+
+
+async def test_reads_of_a_bypassed_fragment_do_not_look_for_files(tmp_path, monkeypatch):
+    monkeypatch.setattr(reading, "RETURN_INTERVAL_S", 3600)
+    async with striped(tmp_path, monkeypatch) as rig, await connect(rig, tmp_path) as client:
+        readers = rig.owner.volumes.readers
+        readers.devices.latency.is_slow = lambda number: number == 1
+        readers.evict(0)
+        await read_all(client)
+        monkeypatch.setattr(reading.Reader, "relocate", None)
+        await read_all(client)
+        assert readers.postponed
