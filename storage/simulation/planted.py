@@ -346,7 +346,6 @@ BUGS = {
     "unsynced-payload": Bug(
         "a payload's bytes are not synced",
         (Patch(MemoryFile, "sync", _do_nothing), _WITHOUT_PACKS, _FILES, _POWER_CUTS),
-        seed=1,
     ),
     "unsynced-name": Bug(
         "a payload's name is not synced",
@@ -397,6 +396,7 @@ BUGS = {
             CHURN,
             _suffering(FULL_IN_MOVE),
         ),
+        seed=3,
     ),
     "hasty-conversion": Bug(
         "conversion deletes a file before its entry is committed",
