@@ -14,6 +14,7 @@ from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError
 from atoll.exposures import ADDRESS, ROLE, Exposure
 from atoll.failures import Failure
+from atoll.supervisor.lock import holder
 from atoll.together import together
 from storage.administration.calls import ask_own
 from storage.auth.access_keys import AccessKeys
@@ -48,7 +49,11 @@ async def find_exposures(running: Running) -> tuple[list[Exposure], list[str]]:
     exposures: list[Exposure] = []
     gaps: list[str] = []
     top = DataFolder(primary_folder(running.data))  # its flags choose services and key file
-    running = replace(running, config=Config((await ask_own(running, "config", top))["settings"]))
+    try:
+        answer = await ask_own(running, "config", top if holder(top.lock) is not None else None)
+        running = replace(running, config=Config(answer["settings"]))
+    except OperatorError as error:
+        gaps.append(f"settings: {error}")
 
     async def collect(subject: str, source: _Source) -> None:
         try:
