@@ -9,18 +9,20 @@ from __future__ import annotations
 
 from typing import Final
 
-RATE_SHARE_MIN: Final = 0.8
-"""The part of the peak rate that must remain, with a margin over the promised 70 %."""
-STEP: Final = 1.2
-SLOTS_SHARE_MIN: Final = 3 / 16
-"""The search starts here, and goes no lower: the peak is underestimated while a flood connects."""
+RATE_SHARE_MIN: Final = 0.3
+"""The part of the peak rate that must remain. It is low because most of the peak comes from
+batching, and so from the queues that delay a quiet tenant."""
+STEP: Final = 1.3
+FIRST_STEP: Final = 16
+"""The search starts low, because trials with many slots are slow and noisy."""
 TRIAL_S_MIN: Final = 0.25
 TRIAL_SLOTS_MIN: Final = 32
 """A trial lasts until this many slots were released, or its rate would be mostly noise."""
-PEAK_TRIALS: Final = 8
-"""The peak rate is the mean of so many trials without a restriction."""
-PEAK_AGE_S_MAX: Final = 120.0
-"""The search then starts over, because the kind of requests may have changed."""
+PEAK_TRIALS: Final = 6
+"""The peak rate is the best mean of so many trials in a row."""
+PEAK_AGE_S_MAX: Final = 60.0
+"""The search then starts over, because the requests or the capacity may have changed, and
+because the restriction itself may be all that keeps a tenant overloaded."""
 
 
 class Window:
@@ -35,6 +37,7 @@ class Window:
         self._slots = float(slots)
         self._size = float(slots)
         self._rates: list[float] = []
+        self._peak = 0.0
         self._unrestricted_at = now_s
         self._trial_at = now_s
 
@@ -45,19 +48,21 @@ class Window:
             self._end_trial(self.released / elapsed_s)
             self.released, self._trial_at = 0, now_s
         if not has_quiet_tenant or now_s - self._unrestricted_at > PEAK_AGE_S_MAX:
-            self._size, self._rates = self._slots, []
+            self._size, self._rates, self._peak = self._slots, [], 0.0
             self._unrestricted_at = now_s
         return round(self._size)
 
     def _end_trial(self, rate: float) -> None:
-        size_min = max(SLOTS_SHARE_MIN * self._slots, 1.0)
+        self._rates = [*self._rates, rate][-PEAK_TRIALS:]
         if len(self._rates) < PEAK_TRIALS:
-            self._rates.append(rate)
-            if len(self._rates) == PEAK_TRIALS:
-                self._size = size_min
-        elif rate >= RATE_SHARE_MIN * sum(self._rates) / PEAK_TRIALS:
-            self._size = max(self._size / STEP, size_min)
+            return
+        is_first = not self._peak
+        self._peak = max(self._peak, sum(self._rates) / PEAK_TRIALS)
+        if is_first:
+            self._size = max(self._slots / FIRST_STEP, 1.0)
+        elif rate >= RATE_SHARE_MIN * self._peak:
+            self._size = max(self._size / STEP, 1.0)
         elif self._size < self._slots:
             self._size = min(self._size * STEP, self._slots)
         else:  # the capacity itself has fallen, so measure it again
-            self._rates = []
+            self._rates, self._peak = [], 0.0

@@ -122,7 +122,7 @@ async def test_only_the_flooding_tenant_is_restricted(autojump_clock):
         for _ in range(10):
             await trio.sleep(1)
             await server.request(work, FastClient(), "quiet")
-        assert disk.statistics().tasks_waiting < 6
+        assert disk.statistics().tasks_waiting < 3
         sent_at = trio.current_time()
         for _ in range(10):
             nursery.start_soon(server.request, copy, FastClient(), "quiet")
