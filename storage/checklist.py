@@ -34,6 +34,7 @@ ITEMS: Final = (
 _ITEM_OF_HEALTH_CHECK: Final = {
     "no_standby": "machines",
     "adding_replicas": "machines",
+    "dispersion": "machines",
     "device_full": "spare capacity",
     "device_nearly_full": "spare capacity",
     "clock": "clocks",

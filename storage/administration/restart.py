@@ -23,7 +23,7 @@ from storage.node.running import Running, find_node, read_config, run_on_cloud
 BLOCKING: Final = frozenset(
     (
         *("node_down", "node_trouble", "process_down", "device_down", "device_filling"),
-        *("copies_missing", "volume_short", "volumes_unknown", "adding_replicas"),
+        *("copies_missing", "volume_short", "volumes_unknown", "adding_replicas", "dispersion"),
     )
 )
 """The warnings with which the outage of one more node may cost a majority."""

@@ -8,13 +8,16 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
-from functools import lru_cache
+from weakref import WeakKeyDictionary
 
 from ring import Ring
 from storage.placement.lost_devices import is_lost
 from storage.placement.node_file import rpc_address
 from storage.placement.rings import Rings
 from storage.placement.rings_file import Stage
+
+_results: WeakKeyDictionary[Ring, dict[int, Counter[str]]] = WeakKeyDictionary()
+"""Weak, because a ring keeps its large tables of voters alive."""
 
 
 def count_excess(rings: Rings) -> int:
@@ -44,13 +47,16 @@ def _limits(rings: Rings) -> Iterator[tuple[str, int]]:
             yield name, limit
 
 
-@lru_cache(maxsize=32)
 def _excess(ring: Ring, limit: int) -> Counter[str]:
     """Return by node how many replicas it has beyond `limit` for each partition."""
+    results = _results.setdefault(ring, {})
+    if limit in results:
+        return results[limit]
     nodes = {one.id: rpc_address(one) for one in ring.devices if one and not is_lost(one)}
     excess: Counter[str] = Counter()
     for devices, partitions in Counter(zip(*ring.rows, strict=False)).items():
         for address, count in Counter(nodes[one] for one in devices if one in nodes).items():
             if count > limit:
                 excess[address] += (count - limit) * partitions
+    results[limit] = excess
     return excess

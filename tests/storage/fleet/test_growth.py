@@ -1,6 +1,7 @@
 """`atoll cluster init` converts a standalone folder, refuses what it would ignore, and resumes."""
 
 import os
+import weakref
 from dataclasses import replace
 from functools import partial
 
@@ -9,6 +10,7 @@ from click.testing import CliRunner
 
 from atoll.world import real_world
 from ring.builder import Builder
+from storage.administration.restart import BLOCKING
 from storage.fleet.founding_cli import init
 from storage.fleet.health import check_fleet
 from storage.fleet.reweighting import plan_weights
@@ -86,7 +88,8 @@ def test_health_warns_until_fragments_have_left_the_first_machine(disks, excess)
 
     def warnings(rings):
         reasons = check_fleet(fleet_status(rings, dict.fromkeys(rings.members), {}), 5)
-        return [reason.message for reason in reasons if reason.check == "dispersion"]
+        blocking = [reason for reason in reasons if reason.check in BLOCKING]  # a rolling restart
+        return [reason.message for reason in blocking if reason.check == "dispersion"]
 
     rings = one_machine(7)
     for zone in (2, 3):
@@ -98,3 +101,11 @@ def test_health_warns_until_fragments_have_left_the_first_machine(disks, excess)
         assert bool(warnings(rings)) == bool(fragments)
         plan = plan_weights(rings, CLUSTER_ID, {}, NOW_HOURS)
         *_, emptying, rings = steps(open_rings(plan.file, "test"))
+
+
+def test_counting_keeps_no_obsolete_ring_in_memory():
+    rings = first_rings(3)
+    assert count_excess(rings) == 0
+    ring = weakref.ref(rings.by_name["accounts"])
+    del rings
+    assert ring() is None
