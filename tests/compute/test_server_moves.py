@@ -14,6 +14,7 @@ from atoll.failures import ConflictError
 from atoll.saga import Step
 from atoll.sql.transaction import SYSTEM
 from compute.agent.shutdown import shut_down
+from compute.api.hosts import hypervisors
 from compute.driver.interface import DriverError, Found, Phase
 from compute.service import duties
 from compute.service.hosts import hosts, reports
@@ -420,6 +421,10 @@ async def test_a_recovery_evacuates_a_majority_of_the_hosts(server: Server) -> N
         await server.silence(name)
     assert await compute.read(SYSTEM, evacuate_saga.stranded) == []
     await compute.database.write(hosts.presume_lost)
+    compute.contact = hosts.ReportMonitor(compute.now_ms())
+    assert (await duties.watch(compute))["stranded"] == 0  # survivors get time to report
+    lost = await compute.read(SYSTEM, hosts.get, "a")
+    assert hypervisors._uptime(lost | {"facts": {"booted_s": 1}}) == "up 0:00:00"
     assert await compute.read(SYSTEM, evacuate_saga.stranded) == [server.id]
     await compute.write(SYSTEM, hosts.change, "a", heard_ms=compute.now_ms())
     assert await compute.read(SYSTEM, evacuate_saga.stranded) == []

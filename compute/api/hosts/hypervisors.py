@@ -60,7 +60,8 @@ def _sizes(rows: Sequence[_Hypervisor]) -> dict[str, int]:
 
 def _uptime(host: HostStatus) -> str:
     heard_s = host["heard_ms"] // 1000
-    return f"up {timedelta(seconds=heard_s - (host['facts'].get('booted_s') or heard_s))}"
+    uptime_s = heard_s - (host["facts"].get("booted_s") or heard_s)
+    return f"up {timedelta(seconds=max(0, uptime_s))}"  # a recovery resets `heard_ms`
 
 
 def _details(call: Call[Any], host: _Hypervisor) -> Json:
