@@ -170,7 +170,7 @@ class Location:
         if bitmap is not None:
             invariant(len(bitmap) * 8 == SEGMENT_BLOCKS_MAX, "each block has a bit")
             counts = np.unpackbits(np.frombuffer(bitmap, np.uint8)).reshape(-1, 64).sum(axis=1)
-            self.pointer.bitmap = words = ffi.from_buffer(_WORDS, bitmap)
+            self.pointer.bitmap = words = ffi.from_buffer(_WORDS, bytes(bitmap))
             self.pointer.ranks = self._new("uint16_t[]", (counts.cumsum() - counts).tolist())
             self._referenced.append(words)
 

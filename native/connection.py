@@ -109,10 +109,13 @@ class NativeStream:
         """Send all of the data. It only waits when the socket's buffer is full."""
         view: Any = ffi.from_buffer(_BYTES, data)
         at = 0
-        while (sent := lib.connection_send(self.pointer, view + at, len(view) - at)) >= 0:
-            if (at := at + sent) == len(view):
-                return
-            await self.writable()
+        # A traceback must not keep the export: Python 3.11 crashes if it collects a reference
+        # cycle that contains an exported memoryview.
+        with view:
+            while (sent := lib.connection_send(self.pointer, view + at, len(view) - at)) >= 0:
+                if (at := at + sent) == len(view):
+                    return
+                await self.writable()
         raise self.error()
 
     def receive_up_to(self, size_bytes: int) -> None:
@@ -129,9 +132,11 @@ class NativeStream:
 
     async def receive_into(self, buffer: memoryview) -> int:
         """See `atoll.world.real_network.SocketStream.receive_into`."""
-        view = ffi.from_buffer(_BYTES, buffer, True)
-        while not (count := self._receive_now(view)):  # OpenSSL may hold most of a record already
-            await self._socket.wait_for_bytes(max(1, len(buffer) - 2 * RECORD_BYTES_MAX))
+        view: Any = ffi.from_buffer(_BYTES, buffer, True)
+        with view:  # see `send`
+            # OpenSSL may hold most of a record already.
+            while not (count := self._receive_now(view)):
+                await self._socket.wait_for_bytes(max(1, len(buffer) - 2 * RECORD_BYTES_MAX))
         return max(0, count)
 
     def shut_down(self) -> None:

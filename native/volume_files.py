@@ -33,7 +33,8 @@ class Files:
         """Add a segment, maybe in place of another; see `struct volume_file`."""
         invariant(slots is None or slots.nbytes == 2 * SEGMENT_BLOCKS_MAX, "each block has a slot")
         at = segment % lib.VOLUME_FILES
-        self._slots[at] = ffi.NULL if slots is None else ffi.from_buffer("uint16_t[]", slots.data)
+        buffer: Any = slots  # no memoryview may stay exported; see `NativeStream.send`
+        self._slots[at] = ffi.NULL if slots is None else ffi.from_buffer("uint16_t[]", buffer)
         self.table[at] = (segment, descriptor, offset, self._slots[at], 0)
 
     def __contains__(self, segment: int) -> bool:

@@ -85,3 +85,14 @@ async def test_a_node_needs_tls_1_3_and_a_current_certificate(reason):
 def test_a_file_without_a_certificate_is_refused():
     with memory_file(b"text") as path, pytest.raises(ValueError, match="cannot load the certif"):
         NativeTls(path, path)
+
+
+@pytest.mark.parametrize("method", ["send", "receive_into"])
+async def test_an_error_does_not_keep_the_buffer_exported(method):
+    buffer = memoryview(bytearray(9))
+    async with sockets() as (_, server, _):
+        await server.aclose()
+        with pytest.raises(ConnectionError) as failure:
+            await getattr(server, method)(buffer)
+    assert failure.tb
+    buffer.release()
