@@ -1,4 +1,4 @@
-"""Measures the sites and reads their logs; raises Violation for growth or a traceback."""
+"""Measures the sites and reads their logs; raises Violation for growth, a traceback or a crash."""
 
 import json
 import re
@@ -94,6 +94,9 @@ class Monitor:
             event = json.loads(line) if line.startswith(b"{") else {"exception": line.decode()}
             if "exception" in event and not self._is_injected(event["exception"]):
                 raise Violation(f"{path.name} has a traceback:\n{event['exception']}")
+            is_crash = event.get("event") == "died" and event["reason"] != "ended by SIGKILL"
+            if is_crash and not (self.pulled and event["name"].startswith("disk")):
+                raise Violation(f"{path.name}: {event['name']} {event['reason']}")
             self.logged[event.get("event")] += 1
 
     def _is_injected(self, exception: str) -> bool:
