@@ -260,7 +260,7 @@ def test_the_run_that_finds_a_bug_of_the_standby_passes_without_it(bug: str) -> 
 
 
 @pytest.mark.slow
-@pytest.mark.sample(seed=[8])
+@pytest.mark.sample(seed=[19])
 @pytest.mark.parametrize("seed", range(8, 10 * STANDBY_EVERY, STANDBY_EVERY))
 def test_a_standby_follows_under_faults(seed: int) -> None:
     check(seed)
