@@ -212,9 +212,6 @@ class Rotation:
             if state == OLD and not (key == CLUSTER_KEY and str(version) in revoked):
                 revoked |= keyring.fingerprints(key, version)
                 revoked |= {str(version)} if key == CLUSTER_KEY else set()
-        for (key, version), state in states.items():
-            if state == CURRENT and key != CLUSTER_KEY:  # two KMS keys may share a secret
-                revoked -= keyring.fingerprints(key, version)
         await self._deliver("revoke-master-keys", sorted(revoked))
         await trio.sleep(REREAD_S)
 

@@ -152,7 +152,7 @@ class Keyring:
         """Return a seal with a data key under the newest version; raises as `master`."""
         seal = self._renewed(seal)
         master = self.master(seal)
-        seal = seal._replace(fingerprint=_fingerprint(master, seal.key_version))
+        seal = seal._replace(fingerprint=_fingerprint(self.name_of(seal), seal.key_version, master))
         return seal.wrap(master, place, data_key)
 
     def rewrap(self, record: ObjectRecord) -> str | None:
@@ -181,10 +181,10 @@ class Keyring:
         """
         if name != CLUSTER_KEY:
             master = self._kms[name].versions.get(version) if name in self._kms else None
-            return {_fingerprint(master, version)} if master else set()
+            return {_fingerprint(name, version, master)} if master else set()
         secret = self._secrets.get(version)
         return {
-            _fingerprint(blake3(secret, derive_key_context=context).digest(), version)
+            _fingerprint(name, version, blake3(secret, derive_key_context=context).digest())
             for context in (_CLUSTER_CONTEXT, _DEFAULT_CONTEXT)
             if secret
         }
@@ -248,10 +248,9 @@ def bare_id(kms_key: str) -> str:
     return name.removeprefix("key/").removeprefix("alias/")
 
 
-def _fingerprint(master: bytes, version: int) -> str:
-    return blake3(b"%d %b" % (version, master), derive_key_context=_FINGERPRINT_CONTEXT).hexdigest(
-        6
-    )
+def _fingerprint(name: str, version: int, master: bytes) -> str:
+    data = f"{name} {version} ".encode() + master  # keys and versions may share a secret
+    return blake3(data, derive_key_context=_FINGERPRINT_CONTEXT).hexdigest(6)
 
 
 def _unavailable(error: OperatorError) -> UnavailableError:

@@ -144,3 +144,8 @@ def test_kms_keys_can_be_revoked(key):
     seal = seal_of(keyring.wrap(Seal(Mode.KMS, b"id", key), Place("", "", ""), NEW).to_system())
     old, new = (keyring.fingerprints(keyring.name_of(seal), version) for version in (1, 2))
     assert seal.fingerprint in new - old
+
+
+def test_a_new_kms_key_may_have_the_secret_of_a_revoked_one():
+    keyring = Keyring([NEW], {"a": MasterKey({1: NEW}), "b": MasterKey({1: NEW})})
+    assert keyring.fingerprints("a", 1).isdisjoint(keyring.fingerprints("b", 1))
