@@ -20,6 +20,8 @@ from atoll.supervisor.channel import ask_blocking
 from atoll.world import DiskError, World
 
 REREAD_S: Final = 1.0
+REVOKED_KEYS_MAX: Final = 25_000
+"""They fill half of the size above which `cluster.json` is unreadable."""
 
 
 def current_version(cluster: Cluster) -> int:
@@ -51,7 +53,13 @@ def activate_secret(cluster: Cluster, value: Any) -> Cluster:
 
 def revoke_keys(cluster: Cluster, fingerprints: Any) -> Cluster:
     """Add to the revoked keys, which also include those of the KMS key file."""
-    return replace(cluster, revoked_keys=tuple(sorted({*cluster.revoked_keys, *fingerprints})))
+    revoked = {*cluster.revoked_keys, *fingerprints}
+    if len(revoked) > REVOKED_KEYS_MAX:
+        raise OperatorError(
+            f"at most {REVOKED_KEYS_MAX:,} key versions can be revoked: delete unused versions "
+            "from the key file, and revoked_keys from each node's cluster.json"
+        )
+    return replace(cluster, revoked_keys=tuple(sorted(revoked)))
 
 
 def retire_secrets(cluster: Cluster, first_kept: Any) -> Cluster:

@@ -7,7 +7,13 @@ import pytest
 
 from atoll.cluster import create_cluster
 from atoll.errors import OperatorError
-from atoll.master_secrets import activate_secret, add_secret, current_version, retire_secrets
+from atoll.master_secrets import (
+    activate_secret,
+    add_secret,
+    current_version,
+    retire_secrets,
+    revoke_keys,
+)
 from atoll.world import real_world
 
 CLUSTER = create_cluster(real_world())
@@ -38,3 +44,8 @@ def test_racing_rotations():
 def test_the_current_version_is_never_retired():
     with pytest.raises(OperatorError, match="still encrypts"):
         retire_secrets(add_secret(CLUSTER, (2, "00" * 32)), 2)
+
+
+def test_revocations_never_make_the_cluster_file_too_large_to_read():
+    with pytest.raises(OperatorError, match="revoked_keys"):
+        revoke_keys(CLUSTER, [f"{number:012x}" for number in range(53_000)])
