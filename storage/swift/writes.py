@@ -15,6 +15,7 @@ from atoll.world import Clock, wall_s
 from storage.model.container import ContainerRecord
 from storage.model.link import is_static
 from storage.model.lock import HOLD, MODE, UNTIL
+from storage.model.master_keys import CONTENT_KEY
 from storage.model.object import MOVED_TO, OF_PAYLOAD, WRITTEN_ELSEWHERE, ObjectRecord
 from storage.model.row import RESTORED
 from storage.proxy.content.reading import verbatim
@@ -32,7 +33,7 @@ from storage.swift.selection import select_all
 
 INLINE: Final = "Inline data cannot be kept where objects are encrypted by default; use an object"
 _NOT_COPIED: Final = frozenset(
-    (*OF_PAYLOAD, MODE, UNTIL, HOLD, RESTORED, WRITTEN_ELSEWHERE, MOVED_TO)
+    (*OF_PAYLOAD, CONTENT_KEY, MODE, UNTIL, HOLD, RESTORED, WRITTEN_ELSEWHERE, MOVED_TO)
 )
 
 

@@ -7,6 +7,8 @@ from urllib.parse import quote
 import pytest
 import trio
 
+from storage.model.master_keys import CONTENT_KEY
+from storage.proxy.engine import Attributes, BytesBody
 from storage.swift.versions.location import FLAGS, VERSIONS
 from tests.storage.swift.swift_harness import Client, Swift, swift_api
 
@@ -295,3 +297,13 @@ async def test_an_owner_can_delete_although_no_version_can_be_moved(swift, teste
     assert ((await tester("GET", "c", "é")).status, await bodies(tester)) == (404, [b"1"])
     for path in (("old %", *await archived(tester, "name")), ("old %",), ("c",)):
         assert (await tester("DELETE", *path)).status == 204
+
+
+async def test_a_backup_under_a_revoked_key_is_archived(swift: Swift, tester: Client) -> None:
+    await keep(tester, STACK)
+    store, attributes = swift.memory.store, Attributes("", {}, {CONTENT_KEY: "old"})
+    await store.put_object(await store.container("AUTH_test", "c"), "é", attributes, BytesBody())
+    for device in swift.memory.devices.values():
+        device.writer.revoked_keys = lambda: ["old"]
+    await put(tester, b"new")
+    assert (await tester("DELETE", "c", "é")).status == 204
