@@ -181,6 +181,12 @@ async def test_names_that_others_chose_are_not_trusted(shell, tmp_path, monkeypa
     await shell.run("ssh web")
     assert f'-oIdentityFile="{tmp_path}/.ssh/atoll_ed25519"' in shell.executed.pop()
 
+    # A rotation moves the default key, which other key pairs may contain.
+    former = (tmp_path / ".ssh/atoll_ed25519").rename(tmp_path / "id_ed25519.1")
+    await shell.run(f"ssh --data {tmp_path} web")
+    assert f'-oIdentityFile="{former}"' in shell.executed.pop()
+    former.rename(tmp_path / ".ssh/atoll_ed25519")
+
     metadata = {"metadata": {"login_user": "a;b"}}
     await shell.get(f"compute/v2.1/servers/{web['id']}/metadata", "POST", metadata)
     assert "'a;b' is not a valid user name" in await shell.run("ssh web")

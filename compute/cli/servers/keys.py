@@ -83,9 +83,9 @@ def _public_of(private: bytes) -> str:
         raise ValueError("the private key is encrypted or damaged; give its .pub file") from error
 
 
-def local_keys(data: Path) -> Iterator[Key]:
-    """Yield the readable keys: that of the cloud in a data folder, then those in ~/.ssh."""
-    for path in (ssh_key(data), *(Path.home() / ".ssh" / name for name in _NAMES)):
+def local_keys(data: Path, *others: Path) -> Iterator[Key]:
+    """Yield the readable keys: that of the cloud in a data folder, those in ~/.ssh, and others."""
+    for path in (ssh_key(data), *(Path.home() / ".ssh" / name for name in _NAMES), *others):
         with suppress(OSError, OperatorError):
             if path.is_file():
                 yield read_key(path)

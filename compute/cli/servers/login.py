@@ -122,11 +122,12 @@ async def ssh_command(
         "ConnectionAttempts": "10",  # it may be rebooting
         **({"IdentityFile": _quoted(key.path), "IdentitiesOnly": "yes"} if key else {}),
     }
-    former = former_ssh_keys(data) if key and key.path == ssh_key(data).absolute() else []
+    defaults = [path.absolute() for path in (ssh_key(data), *former_ssh_keys(data))]
+    others = [path for path in defaults if path != key.path] if key and key.path in defaults else []
     return [
         "ssh",
         *(f"-o{name}={value}" for name, value in options.items()),
-        *(f"-oIdentityFile={_quoted(path.absolute())}" for path in former),
+        *(f"-oIdentityFile={_quoted(path)}" for path in others),
         "-l",
         user,
         "--",
@@ -138,7 +139,8 @@ async def _key_of(cloud: Cloud, server: Resource, data: Path) -> Key | None:
     """Return the local key of a server. `atoll rm` in another project may have deleted its pair."""
     name = server["key_name"]
     pairs = [pair for pair in await cloud.key_pairs() if pair["name"] == name]
-    keys = (key for key in local_keys(data) if key.pair_in(pairs) or key.pair_name == name)
+    candidates = local_keys(data, *former_ssh_keys(data))
+    keys = (key for key in candidates if key.pair_in(pairs) or key.pair_name == name)
     # A node that has not run the services since a key rotation has only the former default key.
     defaults = (key for key in local_keys(data) if key.path == ssh_key(data).absolute())
     return next(keys, None) or (next(defaults, None) if name == FIRST_KEY_PAIR else None)
