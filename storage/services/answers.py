@@ -60,11 +60,11 @@ def translating() -> Iterator[None]:
 
 
 @contextmanager
-def answering() -> Iterator[None]:
+def answering(deadline_s: float | None = None) -> Iterator[None]:
     """Wait no longer than an answer may take."""
     with translating():
         try:
-            with trio.fail_after(ANSWER_DEADLINE_S):
+            with trio.fail_after(ANSWER_DEADLINE_S if deadline_s is None else deadline_s):
                 yield
         except trio.TooSlowError as error:
             raise UnavailableError("The store does not answer.") from error

@@ -38,6 +38,8 @@ from storage.services.answers import answering
 
 GRANT_VERSION: Final = 2
 """A grant's first element has the version and the context, because 0.3.0 skips that element."""
+RECORD_DEADLINE_S = 3.0
+"""For recording a guest's session; well below the deadline of its metadata request."""
 
 log = get_logger()
 
@@ -161,7 +163,7 @@ class Iam:
         """Return a session for a guest, which no key rotation ends in its first two hours."""
         credentials = self.credentials(grant, duration_s)
         try:
-            with answering():
+            with answering(RECORD_DEADLINE_S):
                 await record_session(
                     self._directories.engine, credentials.token, wall_s(self._clock)
                 )

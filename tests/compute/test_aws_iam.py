@@ -5,6 +5,7 @@ from base64 import b64decode
 from dataclasses import replace
 
 import pytest
+import trio
 from sqlalchemy import select
 
 from atoll.aws.routing import RELAY_HEADER, restore_client, vouch_for
@@ -112,6 +113,7 @@ async def test_a_key_rotation_spares_only_the_sessions_of_guests(site, tmp_path,
         return fields["AccessKeyId"], fields["SecretAccessKey"], fields["Token"]
 
     monkeypatch.setattr(site.aws.cloud.engine.world.clock, "wall_ns", WORLD.clock.wall_ns)
+    monkeypatch.setattr("storage.services.iam.RECORD_DEADLINE_S", 60)
     await site.role("web", "ec2", allow("ec2:DescribeRegions"))
     launch = {"ImageId": await site.ec2.image(), "MinCount": 1, "MaxCount": 1}
     reply = await site.ec2.do("run_instances", IamInstanceProfile={"Name": "web"}, **launch)
@@ -122,7 +124,10 @@ async def test_a_key_rotation_spares_only_the_sessions_of_guests(site, tmp_path,
     rotate_secret(tmp_path, monkeypatch)
     await site.client("ec2", *cached).do("describe_regions")
     await unrecorded.refused("AuthFailure", "describe_regions")
-    assert await fetch() != cached
+    monkeypatch.setattr("storage.services.iam.RECORD_DEADLINE_S", 0)
+    monkeypatch.setattr("storage.services.iam.record_session", lambda *_: trio.sleep_forever())
+    with trio.fail_after(30):  # although the store's writes hang
+        assert await fetch() != cached
 
 
 async def test_an_instance_gets_renewed_credentials_of_its_role(site):
