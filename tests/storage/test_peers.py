@@ -41,7 +41,7 @@ async def test_a_device_is_met_that_its_node_had_before_the_rings_came() -> None
         return SimpleNamespace(value=(devices, 1, world.clock.wall_ns(), 0, {}))
 
     devices = {1: ("aa", 5), 2: ("bb", 5), 3: ("cc", 5)}
-    known = Known(cast(Peer, SimpleNamespace(probe=probe)))
+    known = Known(cast(Peer, SimpleNamespace(probe=probe, ready=None)))
     peers.follow(rings_of(1))
     await peers._look(OTHER, known)
     assert isinstance(replicas[1], RemoteReplica)
@@ -71,7 +71,7 @@ async def test_a_device_that_was_set_back_is_not_believed() -> None:
         assert (method, arguments) == (STANDING, ([0],))
         return SimpleNamespace(value=({1: theirs}, 1, world.clock.wall_ns(), 0, told))
 
-    known = Known(cast(Peer, SimpleNamespace(probe=probe)))
+    known = Known(cast(Peer, SimpleNamespace(probe=probe, ready=None)))
     peers.follow(rings_of(1))
     await peers._look(OTHER, known)
     assert isinstance(replicas[1], RemoteReplica)

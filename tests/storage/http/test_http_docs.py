@@ -1,4 +1,4 @@
-"""docs/design/http.md names every file and status that there is."""
+"""docs/design/http.md names every status that the server sends by itself."""
 
 from __future__ import annotations
 

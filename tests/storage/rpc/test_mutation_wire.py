@@ -215,4 +215,4 @@ def test_golden_answers() -> None:
     packed = pack_outcomes(258, outcomes)
     assert packed.hex() == GOLDEN["answers"]
     assert msgpack.unpackb(packed)[1][1] == [1, at(1)]
-    assert [int(one) for one in Status] == list(range(16))
+    assert [int(one) for one in Status] == list(range(17))
