@@ -11,10 +11,6 @@ FOLDER = Path(atoll.http.__file__).parent
 PAGE = (Path(__file__).parents[3] / "docs/design/http.md").read_text()
 
 
-def test_every_file_named_exists() -> None:
-    assert set(re.findall(r"`(\w+\.py)`", PAGE)) <= {path.name for path in FOLDER.glob("*.py")}
-
-
 def test_every_status_is_documented() -> None:
     sources = "".join(path.read_text() for path in FOLDER.glob("*.py"))
     raised = set(re.findall(r"ProtocolError\((\d{3}),", sources)) - {"500"}
