@@ -8,17 +8,20 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable
+from statistics import median_high
 from typing import Final
 
 import trio
 
 from native.blocks import BlockChannel
-from storage.replica.latencies import BACKOFF, DeviceLatencies
+from storage.replica.latencies import BACKOFF, SLOW_RATIO, DeviceLatencies
 from storage.volume.cluster import Site
 
 PATIENCE_S_MIN: Final = 0.025
 HEDGE_COST: Final = 20
 """A read that native code gives up is repeated in Python, at many times the cost."""
+FALLBACK_S: Final = 0.005
+"""About how long that takes. A device is avoided only if this would save time."""
 
 
 class BlockLatency:
@@ -36,8 +39,15 @@ class BlockLatency:
 
     def is_slow(self, number: int) -> bool:
         """Tell whether a device is much slower than most of its alternatives."""
-        spare = self._spare(number)
-        return spare is not None and self._latencies.is_slower(number, spare)
+        latencies, now_s, spare = self._latencies, trio.current_time(), self._spare(number)
+        if spare is None:
+            return False
+        # A link's probes run in Python, and avoiding a device makes them slower still. So they
+        # are compared with other probes, not just with the native reads of a local device.
+        link_s = median_high(latencies.round_trip_s(at, now_s) for at in self._alternatives[number])
+        limit_s = SLOW_RATIO * max(latencies.expected_s(spare, now_s), link_s) + FALLBACK_S
+        is_far = latencies.round_trip_s(number, now_s) > limit_s and latencies.is_distant(number)
+        return is_far or latencies.meter(number).expected_s(now_s) > limit_s
 
     def update(self, number: int, channel: BlockChannel, responses: int) -> None:
         """Record the latest so many responses of a channel, and set its limits."""
@@ -55,7 +65,7 @@ class BlockLatency:
             meter.record_late(now_s - stall_s, now_s)
         if spare is not None:
             patience_s = latencies.patience_s(number, spare, delay_s)
-            channel.set_limits(patience_s, is_avoided=latencies.is_slower(number, spare))
+            channel.set_limits(patience_s, is_avoided=self.is_slow(number))
 
     def _spare(self, number: int) -> int | None:
         """Return the median alternative. Unused ones count only if all are unused."""
