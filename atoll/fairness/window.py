@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Final
 
-RATE_SHARE_MIN: Final = 0.3
+RATE_SHARE_MIN: Final = 0.2
 """The part of the peak rate that must remain. It is low because most of the peak comes from
 batching, and so from the queues that delay a quiet tenant."""
 STEP: Final = 1.3

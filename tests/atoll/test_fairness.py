@@ -50,7 +50,7 @@ def test_a_restriction_is_lifted_every_minute():
 def test_the_window_shrinks_again_after_the_capacity_has_fallen():
     window, size = Window(128, 0.0), 128
     for second in range(1, 60):
-        window.released += (100 if second < 20 else 20) * min(size, 20)
+        window.released += (100 if second < 20 else 15) * min(size, 20)
         size = window.update(float(second), has_quiet_tenant=True)
     assert size < 20
 
