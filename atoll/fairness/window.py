@@ -1,4 +1,4 @@
-"""Finds the fewest slots for a flooding tenant at which the server keeps most of its rate.
+"""Finds the fewest slots for a flooding tenant at which the server keeps a part of its rate.
 
 Going first in the queue is not enough for a quiet tenant: once admitted, its request waits behind
 all running ones, at the CPU and at the disks. How few may run depends on the hardware. Hard disks
@@ -14,7 +14,7 @@ RATE_SHARE_MIN: Final = 0.2
 batching, and so from the queues that delay a quiet tenant."""
 STEP: Final = 1.3
 FIRST_STEP: Final = 16
-"""The search starts low, because trials with many slots are slow and noisy."""
+"""The search first divides the slots by this, because trials with many are slow and noisy."""
 TRIAL_S_MIN: Final = 0.25
 TRIAL_SLOTS_MIN: Final = 32
 """A trial lasts until this many slots were released, or its rate would be mostly noise."""

@@ -44,10 +44,13 @@ class BlockLatency:
             return False
         # A link's probes run in Python, and avoiding a device makes them slower still. So they
         # are compared with other probes, not just with the native reads of a local device.
-        link_s = median_high(latencies.round_trip_s(at, now_s) for at in self._alternatives[number])
+        probes_s = (latencies.round_trip_s(other, now_s) for other in self._alternatives[number])
+        link_s = median_high(list(filter(None, probes_s)) or [0.0])
         limit_s = SLOW_RATIO * max(latencies.expected_s(spare, now_s), link_s) + FALLBACK_S
-        is_far = latencies.round_trip_s(number, now_s) > limit_s and latencies.is_distant(number)
-        return is_far or latencies.meter(number).expected_s(now_s) > limit_s
+        is_far = link_s > 0 and latencies.round_trip_s(number, now_s) > limit_s
+        if is_far and latencies.is_distant(number):
+            return True
+        return latencies.meter(number).expected_s(now_s) > limit_s
 
     def update(self, number: int, channel: BlockChannel, responses: int) -> None:
         """Record the latest so many responses of a channel, and set its limits."""

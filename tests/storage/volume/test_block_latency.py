@@ -40,7 +40,8 @@ async def test_a_device_is_compared_with_its_alternatives(autojump_clock, waits_
     [
         pytest.param([[0.003] * 4] * 2, [], id="ordinary probes"),
         pytest.param([[0.05] * 4] * 2, [], id="this process is busy, or all peers are distant"),
-        pytest.param([[0.001, *[0.05] * 4]], [], id="the only peer is busy"),
+        pytest.param([[0.05] * 4], [], id="the only peer"),
+        pytest.param([[0.003] * 4, [0.001, *[0.05] * 4]], [], id="one peer is briefly busy"),
         pytest.param([[0.003] * 4, [0.2] * 4], [2], id="one peer is distant"),
     ],
 )
@@ -50,6 +51,6 @@ async def test_a_fast_local_device_does_not_make_unused_ones_slow(autojump_clock
         for probe_s in own_s:
             links[number].record(now_s - probe_s, now_s)
     latency = BlockLatency(Latencies({}, links).blocks)
-    latency.add_holders(Site("node", number) for number in (0, *links))
+    latency.add_holders(Site("node", number) for number in (0, 8, 9, *links))
     latency.update(0, Mock(waits_s=lambda _: SSD, take_hedges=lambda: (0, 0.0)), len(SSD))
     assert list(filter(latency.is_slow, links)) == slow
