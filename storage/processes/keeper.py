@@ -126,7 +126,7 @@ async def _work(context: RoleContext, changed: trio.Event) -> None:
     await fail_deadly(context)
     world = context.world
     if context.config[DeviceSettings].direct_writes:  # the kernel's write-back is not niced
-        world = replace(world, disk=DirectDisk(crowd_min=0))
+        world = replace(world, disk=DirectDisk())
     async with open_node(world, context.data, context.config, KEEPER_SLOT) as node:
         node.store.keys = keyring = node_keyring(context.world, context.data, context.config)
         secret = node.secret

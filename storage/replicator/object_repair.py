@@ -44,8 +44,8 @@ SPAN_RANGES_MAX = 64
 SPANS_AT_ONCE = 2
 """One is read while the other is stored. More would queue up ahead of the peer's clients."""
 FILES_AT_ONCE = 64
-LARGE_FILES_AT_ONCE = 2
-"""One is transferred while the other is synced and committed."""
+LARGE_FILES_AT_ONCE = 1
+"""With its read-ahead, it keeps network and disk busy."""
 LARGE_SIZE_BYTES = 1024 * 1024
 _PULLED = Branch("replicator: a record was brought to a device that lacked it")
 _ALONE = Branch("replicator: a write that only one peer holds was finished or taken back")

@@ -443,7 +443,7 @@ async def test_payloads_are_copied_from_the_faster_voter(autojump_clock, monkeyp
         assert [await read_at(env, 2, str(name)) for name in range(12)] == [LARGE] * 12
 
 
-@pytest.mark.parametrize(("round_trip_s", "files"), [(0.001, 2), (0.02, 8)])
+@pytest.mark.parametrize(("round_trip_s", "files"), [(0.001, 1), (0.02, 4)])
 async def test_more_large_files_are_copied_at_once_from_a_distant_peer(
     autojump_clock, monkeypatch, round_trip_s, files
 ):
