@@ -318,7 +318,7 @@ def wait_until_it_accepts(
     while process.poll() is None and time.monotonic() < until_s:
         try:
             socket.create_connection((address, port)).close()
-        except ConnectionRefusedError:
+        except ConnectionError:
             time.sleep(0.005)
         else:
             return
