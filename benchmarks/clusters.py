@@ -16,7 +16,7 @@ housekeeping. The suite runs in a sandbox, which needs root.
 The rows of large PUTs and first reads vary between runs of the same code, for both sides. The ratio
 of one client's 2+2 PUTs of 1 MiB ranges from 0.87 to 1.19, so read that row as a tie.
 Tables of different days differ by up to a third, so compare versions only side by side: in
-alternating rounds, both interpreted, this release had 0.9 to 1.2 times the rates of 0.3.0.
+alternating rounds, both interpreted, this release had 0.84 to 1.2 times the rates of 0.3.0.
 
 [The object data path](../design/object-data-path.md) explains what limits each kind of request.
 """
