@@ -1,6 +1,6 @@
 """Records the sessions that guests hold, so that these outlive a rotation of the cluster's secret.
 
-A program cannot be told to drop its cached credentials. Whoever has the old secret can forge any
+Atoll cannot invalidate credentials that programs cache. Whoever has the old secret can forge any
 token, but not one with a recorded hash. The tokens themselves are stored nowhere.
 """
 
