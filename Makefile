@@ -96,6 +96,8 @@ docs: .venv/installed-test .venv-clients/installed
 	$(BIN)/python -m storage.volume.remote.openapi > docs/reference/volume-api.json
 	$(BIN)/python -m orchestration.resources.manual > docs/reference/resource-types.md
 	$(BIN)/python -m tools.feature_table
+	@tools/long/soak.sh
+	$(BIN)/python -m benchmarks.page
 	$(BIN)/python -m tests.clients.client_table
 	$(BIN)/python -m tests.dashboard.pictures docs/pictures
 
@@ -104,6 +106,7 @@ site: .venv/installed-check
 	@tools/site.sh
 
 bench: .venv/installed-test .venv/compiled .venv-clients/installed build/tiny.qcow2
+	@tools/long/soak.sh
 	$(BIN)/python -m benchmarks $(ARGS)
 
 clean:

@@ -9,7 +9,6 @@ import argparse
 import importlib
 import json
 import signal
-import subprocess
 import sys
 import time
 import traceback
@@ -17,16 +16,25 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 
-from atoll.compiled import is_current
 from benchmarks.load import NotInstalledError
 from benchmarks.machine import Others, describe
-from benchmarks.page import builds_of, machine_of, page, section, sections_of
+from benchmarks.page.rendering import write_page
+from benchmarks.page.results import (
+    PUBLISHED,
+    Result,
+    current_conditions,
+    pending,
+    read_results,
+    release_commit,
+    write_results,
+)
 from benchmarks.report import Row, lines
 
 SUITES = (
     "clusters",
     "three_sites",
     "idle_nodes",
+    "footprint",
     "peers",
     "disks.space",
     "disks.syncs",
@@ -83,27 +91,32 @@ def main() -> int:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # so that what was started is stopped
     machine = describe(Path(__file__).parent)
     print("\n".join(machine))
-    if options.page and _is_foreign(options.page, machine):
-        sys.exit(f"{options.page} is not a page of results from this system; name a new file")
+    page, names = options.page, _selected(options.only or SUITES)
+    if page and _is_foreign(page):
+        sys.exit(f"{page} is not a page of results; name a new file")
+    if page and not options.only:
+        conditions = current_conditions(options.quick)
+        names = pending(read_results(page), conditions)
+        print(f"Commit {conditions.build}: {len(names)} of {len(PUBLISHED)} suites to measure")
     results: dict[str, list[Row]] = {}
     failed = False
-    for name in _selected(options.only or SUITES):
-        begin_s, build, others = time.monotonic(), _build(options.quick), Others()
-        print(f"\n{name}", end="", flush=True)
+    for name in names:
         try:
-            results[name] = importlib.import_module(f"benchmarks.{name}").run(options.quick)
+            result = _measure(name, options.quick)
+            results[name] = result.rows
+            if page and name in PUBLISHED:
+                write_results(page, read_results(page) | {name: result})
+                write_page(page)
         except NotInstalledError as missing:
             print(f": skipped, {missing}")
-            continue
+            failed |= bool(page)
         except Exception as error:
             print(f": failed, {type(error).__name__}: {error}")
             traceback.print_exc()
             failed = True
-            continue
-        spent_s, circumstances = time.monotonic() - begin_s, f"{build}; {others.describe()}."
-        print(f" ({spent_s:.0f} s)", *lines(results[name]), circumstances, sep="\n")
-        if options.page:
-            _update(options.page, machine, name, section(name, results[name]), circumstances)
+    if page and (published := read_results(page)):
+        commit = release_commit(published)
+        print(f"\n{page}: {f'all figures are from {commit}' if commit else 'provisional'}")
     if options.json:
         date = datetime.now(UTC).isoformat(timespec="seconds")
         document = {"date": date, "machine": machine}
@@ -116,27 +129,20 @@ def _selected(names: Sequence[str]) -> list[str]:
     return [suite for name in names for suite in SUITES if name in (suite, suite.partition(".")[0])]
 
 
-def _build(quick: bool) -> str:
-    """Return the commit, the date, and what else distinguishes this run."""
-    command = ("git", "describe", "--always", "--abbrev=8", "--exclude=*")
-    commit = subprocess.run(command, capture_output=True, text=True).stdout.strip() or "unknown"
-    if subprocess.run(("git", "diff", "--quiet", "HEAD", "--", ":!docs")).returncode:
-        commit += " with changes"
-    remarks = (", --quick" if quick else "") + ("" if is_current() else ", not compiled")
-    return f"Commit {commit}, {datetime.now(UTC):%Y-%m-%d}{remarks}"
+def _measure(name: str, quick: bool) -> Result:
+    """Run a suite, and print its rows."""
+    begin_s, conditions, others = time.monotonic(), current_conditions(quick), Others()
+    print(f"\n{name}", end="", flush=True)
+    rows = importlib.import_module(f"benchmarks.{name}").run(quick)
+    share = others.share()
+    print(f" ({time.monotonic() - begin_s:.0f} s)", *lines(rows), sep="\n")
+    print(f"Commit {conditions.build}; others used {share:.0%} of the cores.", flush=True)
+    return Result(conditions, share, rows)
 
 
-def _is_foreign(file: Path, machine: list[str]) -> bool:
-    """Return whether a file contains anything but results of this machine and system."""
-    return file.exists() and file.stat().st_size > 0 and machine_of(file.read_text()) != machine
-
-
-def _update(file: Path, machine: list[str], suite: str, text: str, build: str) -> None:
-    """Replace a suite's section of the page, and its build."""
-    previous = file.read_text() if file.exists() else ""
-    sections = sections_of(previous) | {suite: text}
-    ordered = {name: sections[name] for name in SUITES if name in sections}
-    file.write_text(page(machine, ordered, builds_of(previous) | {suite: build}))
+def _is_foreign(page: Path) -> bool:
+    """Return whether a file has content that no data file could restore."""
+    return page.exists() and page.stat().st_size > 0 and not read_results(page)
 
 
 def _options() -> argparse.Namespace:
@@ -151,7 +157,11 @@ def _options() -> argparse.Namespace:
     )
     parser.add_argument("--json", type=Path, metavar="FILE", help="write the rows there as well")
     parser.add_argument(
-        "--page", type=Path, metavar="FILE", help="update docs/reference/benchmarks.md"
+        "--page",
+        type=Path,
+        metavar="FILE",
+        help="update this page, its chart and its data; by default, with the published suites "
+        "that this commit lacks",
     )
     options = parser.parse_args()
     for file in (options.json, options.page):

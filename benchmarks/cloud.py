@@ -35,6 +35,7 @@ class Cloud:
     Args:
         data: the data folder; `start` makes it.
         flags: of `atoll up`; by default one worker and one device.
+        uses_tls: whether the nodes of `--nodes` use TLS, as those of `atoll cluster init` do.
 
     Attributes:
         port: of the front door.
@@ -56,7 +57,11 @@ class Cloud:
         data: Path,
         flags: Sequence[str] = ("--workers", "1", "--devices", "1"),
         start_deadline_s: float = START_DEADLINE_S,
+        *,
+        uses_tls: bool = True,
     ) -> None:
+        if uses_tls and "--nodes" in flags:
+            enable_node_tls(data)
         self.data = data
         self._flags = flags
         self._deadline_s = start_deadline_s
@@ -169,6 +174,12 @@ class Cloud:
         if status not in (201, 202):
             raise RefusedRequestError(f"PUT {path}: {status}")
         return f"{path}/"
+
+
+def enable_node_tls(data: Path) -> None:
+    """Configure a data folder for TLS between nodes."""
+    data.mkdir(exist_ok=True)
+    (data / "atoll.toml").write_text("[nodes]\ntls = true\n")
 
 
 def request(

@@ -1,24 +1,19 @@
 """Clusters against clusters: fragments against MinIO, and replicas against Garage.
 
-- **2+2**: four nodes store two data and two parity fragments. Neither side encrypts the traffic
-  between nodes. MinIO does not sync a DELETE; Atoll does.
+- **2+2**: four nodes store two data and two parity fragments. Atoll encrypts the traffic between
+  nodes and syncs a DELETE; MinIO does neither.
 - **3 copies**: three nodes. Both sides encrypt the traffic between nodes, and sync before they
   respond. Garage's GETs of up to 1 MiB, and its HEADs on one connection, include waits of up to
   40 ms that are not CPU time. Compare the CPU times of those rows, not the rates.
 
 All nodes share this machine's cores and its disk, so the ratios show costs rather than what
-separate machines would deliver. Clients send signed S3 requests to the first node, which has one
-worker. Reads come from the page cache, except in the rows "for the first time": Atoll's large
+separate machines would deliver. Clients send signed S3 requests to the first node.
+Reads come from the page cache, except in the rows "for the first time": Atoll's large
 writes bypass that cache. The CPU time is that of all nodes, Atoll's and then the peer's. It is
 counted until they use less than a fifth of a core, for at most 3 s more, so it omits later
 housekeeping. The suite runs in a sandbox, which needs root.
 
-The rows of large PUTs and first reads vary between runs of the same code, for both sides. The ratio
-of one client's 2+2 PUTs of 1 MiB ranges from 0.87 to 1.19, so read that row as a tie.
-Tables of different days differ by up to a third, so compare versions only side by side: in
-alternating rounds, both interpreted, this release had 0.84 to 1.2 times the rates of 0.3.0.
-
-[The object data path](../design/object-data-path.md) explains what limits each kind of request.
+The rows of large PUTs and first reads vary between runs of the same code, for both sides.
 """
 
 from __future__ import annotations
@@ -27,7 +22,6 @@ import json
 import subprocess
 import sys
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -68,7 +62,6 @@ class Setup(NamedTuple):
     name: str
     nodes: int
     policy: str
-    has_tls: bool
     peer: stores.Peer
     works: Sequence[Work]
 
@@ -77,7 +70,6 @@ FRAGMENTS = Setup(
     name="2+2",
     nodes=4,
     policy="ec:2+2",
-    has_tls=False,
     peer=stores.Peer(
         "MinIO", partial(stores.run_minio_cluster, hosts=[Host(MINIO_HOST)] * 4), ("DELETE",)
     ),
@@ -87,7 +79,6 @@ COPIES = Setup(
     name="3 copies",
     nodes=3,
     policy="3",
-    has_tls=True,
     peer=stores.Peer("Garage", partial(stores.run_garage, hosts=[LOOPBACK] * 3)),
     works=[*(work._replace(target=1) for work in WORKS), FIRST_READ],
 )
@@ -99,14 +90,9 @@ def run(quick: bool) -> list[Row]:
     return sandboxed_rows(__name__, *(["--quick"] if quick else []))
 
 
-@contextmanager
-def running(setup: Setup, data: Path) -> Iterator[Cloud]:
-    """Run Atoll's cluster."""
-    cloud = Cloud(data, ("--nodes", str(setup.nodes), "--policy", setup.policy))
-    data.mkdir()
-    (data / "atoll.toml").write_text(f"[nodes]\ntls = {json.dumps(setup.has_tls)}\n")
-    with cloud:
-        yield cloud
+def running(setup: Setup, data: Path) -> Cloud:
+    """Return Atoll's cluster, which runs within a `with` block."""
+    return Cloud(data, ("--nodes", str(setup.nodes), "--policy", setup.policy))
 
 
 def add_minio_host() -> None:

@@ -29,7 +29,7 @@ def run(quick: bool) -> list[Row]:
 
 
 def _measure(folder: Path) -> Iterator[Row]:
-    with three_machines(folder) as machines:
+    with three_machines(folder, "--workers=0") as machines:
         kinds = {kind: (f"/v3/{kind}s", {}, 5) for kind in ("user", "group")}
         client = RecordingClient(machines, kinds)
         with client.running(dict.fromkeys(kinds, 0.05)):

@@ -1,6 +1,6 @@
 """What a storage node uses without clients, in clusters of 3 and of 12 nodes.
 
-Each node has one worker, one device and TLS, and the cluster holds 100 objects. The rows are means
+Each node has one device and TLS, and the cluster holds 100 objects. The rows are means
 over the nodes. Memory is the proportional set size: all nodes run on this machine, and share the
 pages of their code. A connection between two nodes counts for both.
 """
@@ -36,11 +36,9 @@ def run(quick: bool) -> list[Row]:
 
 def _rows(nodes: int, seconds: float) -> list[Row]:
     with TemporaryDirectory() as folder:
-        flags = ("--nodes", str(nodes), "--workers", "1", "--policy", "3")
+        flags = ("--nodes", str(nodes), "--policy", "3")
         cloud = Cloud(Path(folder, "atoll"), flags, START_DEADLINE_S)
         cloud.port = free_port(nodes)
-        cloud.data.mkdir()
-        (cloud.data / "atoll.toml").write_text("[nodes]\ntls = true\n")
         with cloud:
             _fill(cloud)
             time.sleep(SETTLE_S)

@@ -34,13 +34,11 @@ class Others:
         self._before_s = _busy_s() - _own_s()
         self._begin_s = time.monotonic()
 
-    def describe(self) -> str:
-        """Return a clause; the kernel's own threads count among the others."""
+    def share(self) -> float:
+        """Return their share of the cores; the kernel's own threads count among the others."""
         cores = os.cpu_count() or 1
         spent_s = _busy_s() - _own_s() - self._before_s
-        share = max(0.0, spent_s / (time.monotonic() - self._begin_s) / cores)
-        verdict = ", which may distort the numbers" if share > OTHERS_MAX else ""
-        return f"others used {share:.0%} of the cores{verdict}"
+        return round(max(0.0, spent_s / (time.monotonic() - self._begin_s) / cores), 2)
 
 
 def _busy_s() -> float:

@@ -22,24 +22,20 @@ _turns = itertools.count()
 def run(quick: bool) -> list[Row]:
     """Measure all rows."""
     rounds = 1 if quick else 3
-    with _running("true") as encrypted, _running("false") as plain:
+    with _running(uses_tls=True) as encrypted, _running(uses_tls=False) as plain:
         return [
             ratio_row(name, compare(rounds, encrypted[name], plain[name])) for name in encrypted
         ]
 
 
 @contextmanager
-def _running(tls: str) -> Iterator[dict[str, Callable[[], float]]]:
+def _running(*, uses_tls: bool) -> Iterator[dict[str, Callable[[], float]]]:
     """Run a cluster, and yield its measurements by name."""
-    with tempfile.TemporaryDirectory() as scratch:
-        cloud = Cloud(Path(scratch, "data"), ("--workers", "1", "--devices", "1", "--nodes", "3"))
-        cloud.data.mkdir()
-        (cloud.data / "atoll.toml").write_text(f"[nodes]\ntls = {tls}\n")
-        try:
-            cloud.start()
-            yield _measurements(cloud)
-        finally:
-            cloud.stop()
+    with (
+        tempfile.TemporaryDirectory() as scratch,
+        Cloud(Path(scratch, "data"), ("--nodes", "3"), uses_tls=uses_tls) as cloud,
+    ):
+        yield _measurements(cloud)
 
 
 def _measurements(cloud: Cloud) -> dict[str, Callable[[], float]]:

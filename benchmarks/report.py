@@ -140,7 +140,7 @@ def table(rows: Sequence[Row]) -> list[tuple[str, ...]]:
     """Return the headings and the cells of each row, with a column for CPU time if any has it."""
     if not any("cpu_ms" in row for row in rows):
         return [HEADINGS, *map(cells, rows)]
-    costs = (" / ".join(map(_number, row.get("cpu_ms", ()))) for row in rows)
+    costs = (" / ".join(map(format_number, row.get("cpu_ms", ()))) for row in rows)
     body = ((*cells(row), cost) for row, cost in zip(rows, costs, strict=True))
     return [(*HEADINGS, CPU_HEADING), *body]
 
@@ -162,12 +162,17 @@ def _line(fields: Sequence[str], widths: Sequence[int]) -> str:
 
 def cells(row: Row) -> tuple[str, ...]:
     """Return what a table shows of a row, in the order of the headings."""
-    numbers = (_number(row["value"]), _number(row["reference"]), _number(row["ratio"]))
+    numbers = (
+        format_number(row["value"]),
+        format_number(row["reference"]),
+        format_number(row["ratio"]),
+    )
     verdict = {True: "ok", False: "MISSED", None: ""}[row["ok"]]
     return (row["name"], *numbers, row["target"], verdict)
 
 
-def _number(value: float | None) -> str:
+def format_number(value: float | None) -> str:
+    """Return a number as tables show it."""
     if value is None:
         return ""
-    return f"{value:,.0f}" if abs(value) >= 1000 else f"{value:.3g}"
+    return f"{value:,.0f}" if abs(value) >= 999.5 else f"{value:.3g}"

@@ -4,7 +4,7 @@ Each site has one node with one replica. Both stores encrypt the traffic between
 before they respond. One client at the first site sends one request at a time. The rows are medians;
 the stores take turns. The suite runs in a sandbox, which needs root.
 
-[Round trips](../design/round-trips.md) explains the figures.
+docs/design/round-trips.md explains the figures.
 """
 
 from __future__ import annotations

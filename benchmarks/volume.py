@@ -124,10 +124,7 @@ def running(nodes: int = 1, parent: Path | None = None) -> Iterator[Rig]:
             raise NotInstalledError(f"{program} is not installed")
     with tempfile.TemporaryDirectory(dir=parent) as scratch:
         several = ("--nodes", str(nodes)) if nodes > 1 else ()
-        cloud = Cloud(Path(scratch, "data"), ("--workers", "1", "--devices", "1", *several))
-        if several:
-            cloud.data.mkdir()
-            (cloud.data / "atoll.toml").write_text("[nodes]\ntls = true\n")
+        cloud = Cloud(Path(scratch, "data"), ("--devices", "1", *several))
         try:
             cloud.start()
             yield Rig(cloud, VolumeClient(real_world().network, find_node(cloud.data).root))

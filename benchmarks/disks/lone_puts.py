@@ -1,4 +1,4 @@
-"""One client's PUTs against MinIO, with the setups of [peers](#peers) and [clusters](#clusters)."""
+"""One client's PUTs against MinIO, with the setups of `peers` and `clusters`."""
 
 from __future__ import annotations
 

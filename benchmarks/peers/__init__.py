@@ -4,7 +4,7 @@ Each runs as one node with one replica, on all cores; `benchmarks/peers/stores.p
 Reads are compared with the fastest peer, and writes with the fastest peer that syncs before it
 responds, as Atoll does. MinIO syncs PUTs but not DELETEs, SeaweedFS neither, and the others both.
 Long or concurrent uploads bypass Atoll's page cache, so first reads have their own rows.
-Their ratios range from 0.35 to 1.3 between runs of the same code; the cause is not known.
+Their ratios vary more than threefold between runs, for an unknown reason.
 Garage's small GETs can include waits of 40 ms, so they understate its speed. The first round
 decides which peer is the fastest, so noise can select a slower one.
 

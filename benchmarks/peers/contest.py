@@ -88,7 +88,7 @@ class Contest:
         if best != fair:
             yield _row("the same", work, ours, theirs[best], f"{best.name}, which does not sync")
         if failed:
-            yield row(f"    peers that failed this load: {', '.join(failed)}", len(failed))
+            yield row(f"    peers that failed {work.title}: {', '.join(failed)}", len(failed))
         if judged["ok"] is False:
             with suppress(NotInstalledError, CalledProcessError):  # perf is absent or forbidden
                 yield self._profile(work)

@@ -12,7 +12,7 @@ from uuid import uuid4
 import trio
 
 from atoll.world import real_world
-from benchmarks.cloud import ATOLL, Cloud
+from benchmarks.cloud import ATOLL, Cloud, enable_node_tls
 from benchmarks.load import HOST, MIB, Process, free_port
 from storage.node.running import find_node
 from storage.volume.client import VolumeClient
@@ -151,11 +151,6 @@ class Ceph(Store):
         output("ceph", "tell", "osd.*", "cache", "drop")
 
 
-def _enable_tls(data: Path) -> None:
-    data.mkdir()
-    (data / "atoll.toml").write_text("[nodes]\ntls = true\n")
-
-
 class Atoll(Store):
     """Nodes with one device each; the volume is attached to the first."""
 
@@ -164,8 +159,6 @@ class Atoll(Store):
         several = ("--nodes", str(nodes)) if nodes > 1 else ()
         policies = ("--policy", str(nodes), "--policy", f"volumes={policy}") if policy else ()
         self._clouds = [cloud := Cloud(folder / "data", ("--devices", "1", *several, *policies))]
-        if several:  # the default of real clusters, but not of nodes that share a machine
-            _enable_tls(cloud.data)
         cloud.start()
         self._node = self._first = find_node(cloud.data).root
         if policy:
@@ -209,7 +202,7 @@ class Atoll(Store):
         token = self._atoll("cluster", "token").split()[-1]
         peer = json.loads((self._first / "node.json").read_text())["address"]
         self._node = self.folder / "diskless"
-        _enable_tls(self._node)
+        enable_node_tls(self._node)
         flags = ("--name", "diskless", "--devices", 0, "--address", f"{HOST}:{free_port()}")
         self._atoll("node", "join", peer, "--token", token, *flags)
         self._clouds.append(Cloud(self._node, ()))

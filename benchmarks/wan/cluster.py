@@ -25,12 +25,11 @@ from storage.placement.rings import read_rings, write_rings
 
 CONNECT_S = 3.0
 """The longest pause between two attempts to connect to a node."""
-_FLAGS = ("--workers", "1")
 
 
 @contextmanager
 def run_atoll(
-    folder: Path, hosts: Sequence[Host], policies: Sequence[str] = ("3",)
+    folder: Path, hosts: Sequence[Host], policies: Sequence[str] = ("3",), flags: Sequence[str] = ()
 ) -> Iterator[Cloud]:
     """Run a cluster with TLS between its nodes, and yield the first node.
 
@@ -40,12 +39,12 @@ def run_atoll(
     first, *others = _create_nodes(folder, hosts, policies, port)
     with ExitStack() as stack:
         for host, data in zip(hosts[1:], others, strict=True):
-            flags = ("--services=storage", f"--listen={host.address}:{port}", *_FLAGS)
+            words = ("--services=storage", f"--listen={host.address}:{port}", *flags)
             stack.enter_context(
-                serving((ATOLL, "up", "--data", data, *flags), folder, port, host=host)
+                serving((ATOLL, "up", "--data", data, *words), folder, port, host=host)
             )
             stack.callback(subprocess.check_output, [ATOLL, "down", "--data", data])
-        cloud = stack.enter_context(Cloud(first, _FLAGS))
+        cloud = stack.enter_context(Cloud(first, flags))
         time.sleep(CONNECT_S)
         yield cloud
 

@@ -248,7 +248,7 @@ def test_alert_of_a_slow_device(cloud, tmp_path):
 @pytest.mark.sandbox
 def test_alert_of_a_slow_link(tmp_path):
     network = Network(3)
-    with run_atoll(tmp_path, network.hosts) as leader:
+    with run_atoll(tmp_path, network.hosts, flags=["--workers=1"]) as leader:
         target = SimpleNamespace(host="127.0.0.1", port=leader.port)
         with watching([target], tmp_path / "prometheus") as prometheus:
             assert "AtollLinkSlow" not in prometheus.firing()

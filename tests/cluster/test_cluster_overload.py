@@ -26,7 +26,7 @@ which depends on whether the disk keeps its speed for the 10 GB that a run write
 
 @pytest.fixture
 def cloud(tmp_path):
-    cloud = Cloud(tmp_path / "data", ("--nodes", "4", "--workers", "1"))
+    cloud = Cloud(tmp_path / "data", ("--nodes", "4", "--workers", "1"), uses_tls=False)
     yield cloud
     cloud.stop()
 

@@ -36,7 +36,7 @@ def test_a_row_has_no_target_if_a_peer_failed(rows):
     assert (complete["ratio"], complete["ok"]) == (1.25, True)
     partial, remark = rows(10, slow=5, fast=0)
     assert (partial["ratio"], partial["ok"]) == (2, None)
-    assert remark["name"].endswith("failed this load: fast")
+    assert remark["name"].endswith("failed GET 4 KiB, 1 at once: fast")
 
 
 def test_a_failure_of_atoll_ends_the_suite(rows):

@@ -1,72 +1,161 @@
-"""A run of some suites rewrites the benchmarks page without losing the others."""
+"""The benchmarks page and the figures cited from it agree with the data, and say what was run."""
 
 import re
+import subprocess
+from types import SimpleNamespace
 
 import pytest
 
 from benchmarks import __main__ as command
-from benchmarks.page import HEADLINES, builds_of, machine_of, page, section, sections_of
+from benchmarks.load import NotInstalledError
+from benchmarks.page import results
+from benchmarks.page.ratios import GROUPS, fingerprint, peer_ratios
+from benchmarks.page.rendering import README, page_text, readme_text
+from benchmarks.page.results import MODIFIED, PAGE, PUBLISHED, Conditions, Result, read_results
+from benchmarks.page.tables import Tables
 from benchmarks.report import row
-from tests.schedule import ROOT
 
-PAGE = (ROOT / "docs" / "reference" / "benchmarks.md").read_text()
-
-
-def regenerate(**replacements):
-    sections = sections_of(PAGE)
-    del sections["Method"]
-    return page(machine_of(PAGE), sections | replacements, builds_of(PAGE))
-
-
-def test_the_page_is_unchanged_without_new_results():
-    assert regenerate() == PAGE
+RESULTS = read_results(PAGE)
+CLEAN = Conditions("0123abcd", [], ["a CPU"])
+RELEASE = {suite: Result(CLEAN, 0.01, result.rows) for suite, result in RESULTS.items()}
+OTHER_CONDITIONS = [
+    CLEAN._replace(commit="4567abcd"),
+    CLEAN._replace(machine=["another CPU"]),
+    CLEAN._replace(deviations=["--quick"]),
+]
 
 
-def test_the_page_opens_with_all_headlines():
-    assert PAGE.partition("## Method")[0].count("](#") == len(HEADLINES) == 10
+def test_the_page_the_chart_and_the_readme_agree_with_the_data():
+    assert tuple(RESULTS) == PUBLISHED
+    assert PAGE.read_text() == page_text(RESULTS), "run `make docs`"
+    assert README.read_text() == readme_text(RESULTS), "run `make docs`"
+    assert fingerprint(RESULTS) in PAGE.with_suffix(".svg").read_text(), "run `make docs`"
 
 
-def test_a_new_result_replaces_its_section_and_its_headline():
-    row = "| one server, POST to ssh, s | 1.23 |  |  |"
-    text = regenerate(guests=f"{row} <= 9 | ok |\n")
-    assert f"{row} [guests](#guests) |" in text
-    before, after = sections_of(PAGE), sections_of(text)
-    assert [suite for suite in before if before[suite] != after[suite]] == ["guests"]
+def test_the_page_has_at_most_3000_words():
+    assert len(PAGE.read_text().split()) <= 3000
 
 
-def test_a_run_records_its_build_in_the_method_and_omits_profiles(tmp_path):
-    (file := tmp_path / "page.md").write_text(PAGE)
-    text = section("ring", [row("lookups", 7), row("    profile: Python 39%", 1)])
-    command._update(file, machine_of(PAGE), "ring", text, "Commit 0123abcd.")
-    assert builds_of(file.read_text()) == builds_of(PAGE) | {"ring": "Commit 0123abcd."}
-    assert "| lookups |" in file.read_text()
-    assert "profile:" not in file.read_text()
+def test_the_page_shows_or_counts_every_missed_target():
+    missed = {
+        suite: result._replace(rows=[one | {"ok": False} for one in result.rows])
+        for suite, result in RESULTS.items()
+    }
+    text = page_text(missed)
+    counted = sum(map(int, re.findall(r"\| (\d+)/\d+ \|(?! \d+/)", text)))
+    assert counted + text.count("**missed**") == sum(len(one.rows) for one in missed.values())
 
 
-@pytest.mark.parametrize(
-    ("phrase", "name"),
-    [
-        ("4 KiB GETs at", "GET 4 KiB, 32"),
-        ("4 KiB PUTs at", "PUT 4 KiB, 32"),
-        ("PUTs of 64 MiB are about", "PUT 64 MiB, 1"),
-        ("GETs from memory", "GET 64 MiB, 1"),
-    ],
-)
-def test_the_readme_gives_the_measured_ratios_rounded_down(phrase, name):
-    readme = " ".join((ROOT / "README.md").read_text().split())
-    claimed = float(re.search(rf"{phrase} ([\d.]+) times", readme)[1])
-    measured = float(PAGE.partition(f"| 2+2: {name} at once")[2].split("|")[3])
-    assert claimed <= measured < claimed + 0.1
+def test_the_chart_has_every_comparison_and_better_is_to_the_right():
+    ratios = [ratio for group in peer_ratios(RESULTS).values() for ratio in group]
+    rows = [one for suite in {group[1] for group in GROUPS} for one in RESULTS[suite].rows]
+    assert len(ratios) == sum(one["ratio"] is not None for one in rows)
+    for ratio in (ratio for ratio in ratios if ratio.row["target"]):
+        assert ratio.advantage == pytest.approx(
+            ratio.row["ratio"] ** (-1 if "<=" in ratio.row["target"] else 1)
+        )
 
 
-@pytest.mark.parametrize("only", [["--only=ring"], []], ids=["one suite", "all suites"])
-@pytest.mark.parametrize("text", [PAGE, "# My notes\n"], ids=["another machine", "another file"])
-def test_only_a_page_of_this_machine_is_updated(tmp_path, monkeypatch, only, text):
-    (file := tmp_path / "page.md").write_text(text)
-    monkeypatch.setattr(command, "SUITES", ("ring",))
-    monkeypatch.setattr(command, "describe", lambda _: ["another CPU"])
+def test_only_a_complete_run_without_deviations_passes_as_one_commit():
+    assert "Commit 0123abcd was measured" in page_text(RELEASE)
+    assert "provisional" not in page_text(RELEASE) + readme_text(RELEASE)
+    for others in (
+        *(RELEASE | {"repair": Result(one, 0, [])} for one in OTHER_CONDITIONS),
+        {suite: one._replace(conditions=OTHER_CONDITIONS[-1]) for suite, one in RELEASE.items()},
+        {"repair": RELEASE["repair"]},
+    ):
+        text = page_text(others)
+        assert "provisional" in text
+        assert "one commit" not in text
+
+
+def test_deviations_are_detected(tmp_path, monkeypatch):
+    script = "git init; touch README.md a.py; git add .; git -c user.name=a -c user.email=a@b "
+    subprocess.run(["sh", "-ec", script + "commit -m a"], cwd=tmp_path, check=True)
+    monkeypatch.setattr(results, "ROOT", tmp_path)
+    monkeypatch.setattr(results, "build_kind", lambda _: "optimized")
+    (tmp_path / "README.md").write_text("new figures")
+    assert results.current_conditions(False).deviations == []
+    (tmp_path / "a.py").write_text("pass")
+    monkeypatch.setattr(results, "build_kind", lambda _: "unoptimized")
+    conditions = results.current_conditions(True)
+    assert conditions.deviations == [MODIFIED, "--quick", "no optimized build"]
+    assert "repair" in results.pending({"repair": Result(conditions, 0, [])}, conditions)
+
+
+@pytest.fixture
+def bench(tmp_path, monkeypatch):
+    """Run the command with fake suites; return its status and the suites that it measured."""
+
+    def run(*flags, conditions=CLEAN, error=None):
+        def import_module(module):
+            if error and module == "benchmarks.repair":
+                raise error
+            measured.append(module.removeprefix("benchmarks."))
+            return SimpleNamespace(run=lambda _: [row("rate", 7), row("    profile: Python", 1)])
+
+        measured = []
+        monkeypatch.setattr(command, "importlib", SimpleNamespace(import_module=import_module))
+        monkeypatch.setattr(command, "current_conditions", lambda _: conditions)
+        monkeypatch.setattr("sys.argv", ["benchmarks", *flags, f"--page={tmp_path}/page.md"])
+        return command.main(), tuple(measured)
+
+    monkeypatch.setattr(command, "write_page", lambda page: page.write_text("# Benchmarks"))
     monkeypatch.setattr("signal.signal", lambda *_: None)
-    monkeypatch.setattr("sys.argv", ["benchmarks", *only, f"--page={file}"])
-    with pytest.raises(SystemExit, match="not a page of results from this"):
-        command.main()
-    assert file.read_text() == text
+    return run
+
+
+@pytest.mark.parametrize("other", OTHER_CONDITIONS)
+def test_an_interrupted_run_resumes_only_under_the_same_conditions(bench, other):
+    with pytest.raises(KeyboardInterrupt):
+        bench(error=KeyboardInterrupt)
+    assert bench() == (0, PUBLISHED[PUBLISHED.index("repair") :])
+    assert bench() == (0, ())
+    assert bench("--only=repair") == (0, ("repair",))
+    assert bench(conditions=other) == (0, PUBLISHED)
+
+
+def test_a_skipped_suite_fails_a_run_for_the_page(bench):
+    assert bench(error=NotInstalledError("rsync"))[0] == 1
+
+
+def test_profiles_and_unpublished_suites_are_only_printed(bench, tmp_path):
+    assert bench("--only=ring", "--only=repair") == (0, ("ring", "repair"))
+    stored = {suite: one.rows for suite, one in read_results(tmp_path / "page.md").items()}
+    assert stored == {"repair": [row("rate", 7)]}
+
+
+def test_another_file_is_not_overwritten(bench, tmp_path):
+    (file := tmp_path / "page.md").write_text("# My notes\n")
+    with pytest.raises(SystemExit, match="not a page of results"):
+        bench()
+    assert file.read_text() == "# My notes\n"
+
+
+def value(suite, start):
+    return [one for one in RESULTS[suite].rows if start in one["name"]][-1]["value"]
+
+
+def cpu_ms(load):
+    return Tables(RESULTS).rows("clusters", f"3 copies: {load}")[0]["cpu_ms"][0]
+
+
+def test_the_sizing_page_rounds_the_measured_costs():
+    repair = RESULTS["repair"].rows[0]
+    repaired_mib = 1024 * float(re.search(r"([\d.]+) GiB", repair["name"])[1])
+    measured = {
+        "MiB with large transfers": value("footprint", "of a worker"),
+        "MiB; allow the same": value("footprint", "of the services"),
+        "GiB, of a budget": value("volume_memory", "peak MiB") / 1024,
+        "ms of CPU for a GET": cpu_ms("GET 4 KiB, 32"),
+        "ms for a PUT": cpu_ms("PUT 4 KiB, 32"),
+        "s of CPU to read a GiB": cpu_ms("GET 64 MiB for the first") * 16 / 1000,
+        "s to write one": cpu_ms("PUT 64 MiB") * 16 / 1000,
+        "for objects of 64 KiB": value("disks.space", "of 64 KiB"),
+        "for 20 KiB": value("disks.space", "of 20 KiB"),
+        "MiB/s in total": repaired_mib / repair["value"],
+    }
+    text = " ".join(PAGE.with_name("sizing.md").read_text().split())
+    stated = {phrase: float(re.search(rf"([\d.]+) {phrase}", text)[1]) for phrase in measured}
+    assert stated == pytest.approx(measured, rel=0.1)
+    assert RESULTS["disks.memory"].rows[0]["ok"], "memory does grow with the number of objects"

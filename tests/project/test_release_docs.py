@@ -11,7 +11,7 @@ COMMIT = re.compile(r"(?<![\w-])(?=\d*[a-f])(?=[a-f]*\d)(?:[0-9a-f]{7,12}|[0-9a-
 NOT_COMMITS = {"a11a5000"}  # the prefix of metering's aliases
 MAY_NAME_COMMITS = {
     DOCS / "reference/releases.md": r"^\| \d[^\n]*",
-    DOCS / "reference/benchmarks.md": r"^## Method.*?^## ",
+    DOCS / "reference/benchmarks.md": r"^## Method.*",
     DOCS / "dev/testing.md": r"`[\w./]+/[^`]*`",  # the folders of frozen releases
 }
 

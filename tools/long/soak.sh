@@ -1,5 +1,5 @@
 #!/bin/sh
-# Installs the libraries with which the soak measures processes and draws its plots.
+# Installs psutil for the soak, and matplotlib for its plots and the benchmarks' chart.
 set -eu
 cd "$(dirname "$0")/../.."
 

@@ -1,0 +1,63 @@
+"""Every comparison with another store, oriented so that more than 1 is better for Atoll."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import re
+from typing import NamedTuple
+
+from benchmarks.page.results import Results
+from benchmarks.report import Row
+
+GROUPS = (
+    ("Four nodes, 2+2 fragments", "clusters", r"2\+2: "),
+    ("Three nodes, 3 copies", "clusters", "3 copies: "),
+    ("Three sites", "three_sites", ""),
+    ("Slow disks", "disks.throttled", ""),
+    ("One node", "peers", ""),
+    ("Single PUTs", "disks.lone_puts", ""),
+    ("Volumes on three nodes", "volume_peers", "(?!one node)"),
+    ("Volumes on one node", "volume_peers", "one node, against qemu-nbd: "),
+)
+"""A title, a suite, and a pattern for the start of its rows' names, which labels omit."""
+_COST = re.compile(r"\bms\b|per request")
+
+
+class Ratio(NamedTuple):
+    """A row as the chart shows it."""
+
+    label: str
+    peer: str
+    advantage: float
+    cpu_advantage: float | None
+    row: Row
+
+
+def peer_ratios(results: Results) -> dict[str, list[Ratio]]:
+    """Return the comparisons by the titles of their groups."""
+    groups: dict[str, list[Ratio]] = {}
+    for title, suite, start in GROUPS:
+        load, peer = "", "Ceph"  # the only peer that rows do not name
+        for row in results[suite].rows if suite in results else ():
+            name, ratio = row["name"].strip(), row["ratio"]
+            if not (prefix := re.match(start, name)) or ratio is None:
+                continue
+            if named := re.search(r"against ([\w-]+)", name):
+                peer = named[1]
+            label = name[prefix.end() :].partition(" against ")[0]
+            if label.startswith("the same"):
+                label = f"{load} (peer does not sync)"
+            elif label.startswith("disk operations"):
+                label = f"{load.partition(',')[0]}, {label}"
+            load = label
+            ours_ms, theirs_ms = row.get("cpu_ms", (0, 0))
+            advantage = 1 / ratio if _COST.search(name) else ratio
+            cpu = theirs_ms / ours_ms if ours_ms else None
+            groups.setdefault(title, []).append(Ratio(label, peer, advantage, cpu, row))
+    return groups
+
+
+def fingerprint(results: Results) -> str:
+    """Return a digest that the chart carries, so that tests can check it without matplotlib."""
+    return hashlib.sha256(json.dumps([results, peer_ratios(results)]).encode()).hexdigest()
