@@ -9,6 +9,7 @@ from typing import Final
 import trio
 
 from atoll.config import Config, MetricsSettings, ServerSettings
+from atoll.control.addresses import local_services
 from atoll.data_folder import DataFolder
 from atoll.errors import NotRunningError, OperatorError
 from atoll.host.diagnosis import Finding
@@ -89,8 +90,9 @@ async def _check_setup(world: World, folder: DataFolder) -> list[Problem]:
         fleet = await look_at_fleet(world, root, read_config(root))
     rings = read_rings(world.disk, StorageFolder(root).rings)
     silent = [node["address"] for node in fleet["nodes"] if node["state"] == SILENT]
+    is_growing = fleet["rings"]["is_adding_replicas"]  # health reports it, and it needs no remedy
     return [
-        ("machines", redundancy.check_machines(rings)),
+        ("machines", "" if is_growing else redundancy.check_machines(rings)),
         ("disks", redundancy.check_disks(fleet["devices"])),
         ("spare capacity", redundancy.check_spare_capacity(rings, fleet["devices"])),
         *(("ports", f"{address} does not respond") for address in silent),
@@ -106,9 +108,10 @@ def check_settings(config: Config, nodes: int) -> Iterator[Problem]:
         yield "node TLS", "traffic is not encrypted; stop all nodes, and set nodes.tls on each"
     if nodes > 1 and not config[StorageSettings].volume_peer_port:
         yield "ports", "a firewall needs a fixed port for volumes; set storage.volume_peer_port"
-    has_proxy = str(config.value("swift.storage_url")).startswith("https://")
-    if not config[ServerSettings].uses_tls and not has_proxy:
-        remedy = "set server.tls_certificate, or a proxy's URL in swift.storage_url"
+    urls = ["swift.storage_url", *(["control.public_url"] if local_services(config) else [])]
+    plain = [name for name in urls if not str(config.value(name)).startswith("https://")]
+    if plain and not config[ServerSettings].uses_tls:
+        remedy = f"set server.tls_certificate, or a proxy's HTTPS URL in {' and '.join(plain)}"
         yield "HTTPS", f"clients use plain HTTP; {remedy}"
     metrics = config[MetricsSettings]
     if not metrics.enabled:

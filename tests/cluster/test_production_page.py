@@ -15,8 +15,6 @@ from tests.pages import HOW_TO, PATIENCE_S, Reader, Shell
 pytestmark = [pytest.mark.long, pytest.mark.sandbox(deadline_s=900)]
 AT_REST = re.compile(r"OK: .*\nrings of epoch \d+\n\n.* 3 of 3 devices up")
 SETTINGS = """
-[control]
-services = ["storage"]
 [server]
 workers = 1
 tls_certificate = "{0}"
@@ -52,6 +50,7 @@ def test_the_checklist(tmp_path):
             assert "devices on 3 machines" in shell.run("atoll doctor")[1]
             join = "node join " + run(shell, "atoll cluster token").split()[-1]
     one, two, three = shells
+    assert "add copies" not in one.run("atoll doctor --production")[1]  # they are being added
     run(two, "atoll up --detach")
     run(three, "atoll up --detach")
     wait_for(lambda: AT_REST.match(run(one, "atoll status")), PATIENCE_S)
@@ -62,10 +61,13 @@ def test_the_checklist(tmp_path):
     if slow:  # `make test-long` compiles first, but pytest alone does not
         words |= {"# repeat until": "# fails", "STATUS  CHECK": "STATUS"}
     Reader(HOW_TO / "production.md", {"": one}, words).follow()
-    wait_for(lambda: warnings(one) == slow, PATIENCE_S)
+    for shell in (two, three):
+        assert "key backup" in warnings(shell)
+        run(shell, "atoll cluster backup-keys keys --passphrase-file ../passphrase")
+    wait_for(lambda: all(warnings(shell) == slow for shell in shells), PATIENCE_S)
 
     run(three, "atoll down")
-    assert warnings(one) == {"health", "ports"} | slow
+    wait_for(lambda: warnings(one) == {"health", "ports"} | slow, PATIENCE_S)
     status, output = three.run("atoll doctor --production")
     assert status
     assert "no cloud is running" in output

@@ -71,4 +71,7 @@ def test_settings():
     config = load_config(None, sections=CONFIG_SECTIONS)
     assert dict(check_settings(config, 3)).keys() == {"node TLS", "ports", "HTTPS", "metrics"}
     changes = {"swift.storage_url": "https://a.example", "metrics.allowed_networks": ["10.0.0.1"]}
-    assert not list(check_settings(config.replace("the test", changes), 1))
+    config = config.replace("the test", changes)
+    assert "control.public_url" in dict(check_settings(config, 1))["HTTPS"]
+    for remedy in ({"control.public_url": "https://b.example"}, {"control.services": ["storage"]}):
+        assert not list(check_settings(config.replace("the test", remedy), 1))
