@@ -8,7 +8,7 @@ from functools import partial
 import numpy as np
 from typing_extensions import Buffer
 
-from native.blocks import Location
+from native.blocks import DeviceFile, Location
 from native.volume_log import BLOCK_BYTES, Place
 from storage.volume.catalog.register import Copy
 from storage.volume.cluster import Found, Site
@@ -36,6 +36,7 @@ class Source:
     located_at = 0.0
     bypassed: Site | None = None
     lacks_fragments = False
+    _files: Sequence[DeviceFile | None] = ()
 
     def slot(self, place: int) -> int | None:
         """Return the position of a block for `fallbacks`; None if it is not stored."""
@@ -59,6 +60,12 @@ class Source:
         self.lacks_fragments = any(files) and not all(files)
         if not any(files):
             return None
+        # The channel of an avoided device refuses requests, so its fragments can stay listed, and
+        # are all read again as soon as it recovers. A local file would be read without the channel.
+        for number, (earlier, holder) in enumerate(zip(self._files, holders, strict=False)):
+            if earlier and earlier.folder is None and devices.bypassed(holder.sites):
+                files[number] = files[number] or earlier
+        self._files = files
         return Location(files, found.size_bytes, piece_bytes, offset, bitmap)
 
 

@@ -14,11 +14,16 @@ from storage.volume.segments.block_latency import BlockLatency
 SSD, HDD = [0.0002] * 8, [0.01] * 8
 
 
+def report(latency, number, waits_s, hedged_s=0.0):
+    channel = Mock(waits_s=lambda _: waits_s, take_hedges=lambda: (bool(hedged_s), hedged_s))
+    latency.update(number, channel, len(waits_s))
+
+
 @pytest.mark.parametrize(
     ("waits_s", "segments", "slow"),
     [
         pytest.param([SSD, SSD, HDD], [(0, 1, 2)], [2], id="a slow disk"),
-        pytest.param([SSD, SSD, [0.2, *SSD]], [(0, 1, 2)], [2], id="a lost packet, not hedged"),
+        pytest.param([SSD, SSD, [0.2, *SSD] * 2], [(0, 1, 2)], [2], id="lost packets, not hedged"),
         pytest.param([SSD, SSD, SSD, HDD, HDD], [(0, 1, 2), (3, 4)], [], id="two pools"),
         pytest.param([SSD, HDD], [(0,), (1,)], [], id="the only copy"),
     ],
@@ -28,8 +33,7 @@ async def test_a_device_is_compared_with_its_alternatives(autojump_clock, waits_
     for holders in segments:
         latency.add_holders(Site("node", number) for number in holders)
     for number, own_s in enumerate(waits_s):
-        channel = Mock(waits_s=Mock(return_value=own_s), take_hedges=lambda: (0, 0.0))
-        latency.update(number, channel, len(own_s))
+        report(latency, number, own_s)
     assert list(filter(latency.is_slow, numbers)) == slow
     await trio.sleep(FRESH_S)
     assert not any(map(latency.is_slow, numbers))
@@ -51,6 +55,38 @@ async def test_a_fast_local_device_does_not_make_unused_ones_slow(autojump_clock
         for probe_s in own_s:
             links[number].record(now_s - probe_s, now_s)
     latency = BlockLatency(Latencies({}, links).blocks)
-    latency.add_holders(Site("node", number) for number in (0, 8, 9, *links))
-    latency.update(0, Mock(waits_s=lambda _: SSD, take_hedges=lambda: (0, 0.0)), len(SSD))
+    latency.add_holders(Site(str(one * (one in links)), one) for one in (0, 8, 9, *links))
+    report(latency, 0, SSD)
     assert list(filter(latency.is_slow, links)) == slow
+
+
+@pytest.mark.parametrize("disks", [1, 2, 5])
+async def test_all_disks_of_a_distant_node_are_slow(autojump_clock, disks):
+    near, far, now_s = Meter(), Meter(), trio.current_time()
+    for _ in range(4):
+        near.record(now_s - 0.003, now_s)
+        far.record(now_s - 0.2, now_s)
+    distant = list(range(2, 2 + disks))
+    latency = BlockLatency(Latencies({}, {1: near} | dict.fromkeys(distant, far)).blocks)
+    latency.add_holders([Site("own", 0), Site("near", 1), *(Site("far", one) for one in distant)])
+    assert list(filter(latency.is_slow, range(2 + disks))) == distant
+
+
+@pytest.mark.parametrize("hedged_s", [0.025, 0.25, 0.7])
+@pytest.mark.parametrize(("interval_s", "is_repeated"), [(1, True), (15, True), (60, False)])
+async def test_only_repeated_stalls_have_a_long_penalty(
+    autojump_clock, hedged_s, interval_s, is_repeated
+):
+    latency = BlockLatency(Latencies({}, {}).blocks)
+    latency.add_holders([Site("a", 0), Site("b", 1)])
+    for is_slow in (False, is_repeated):
+        for number in (0, 1):
+            report(latency, number, SSD)
+        await trio.sleep(hedged_s)
+        report(latency, 1, [], hedged_s)
+        assert latency.is_slow(1)
+        await trio.sleep(0.7 - hedged_s)
+        report(latency, 1, [0.7, *SSD])
+        await trio.sleep(0.5)
+        assert latency.is_slow(1) == is_slow
+        await trio.sleep(interval_s)

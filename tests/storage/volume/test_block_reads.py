@@ -213,3 +213,18 @@ async def test_reads_of_a_bypassed_fragment_do_not_look_for_files(tmp_path, monk
         monkeypatch.setattr(reading.Reader, "relocate", None)
         await read_all(client)
         assert readers.postponed
+
+
+@pytest.mark.slow
+async def test_a_bypassed_fragment_is_read_again_without_being_located(tmp_path, monkeypatch):
+    monkeypatch.setattr(reading, "RETRY_S", 0)
+    monkeypatch.setattr(reading, "RETURN_INTERVAL_S", 3600)
+    async with striped(tmp_path, monkeypatch) as rig, await connect(rig, tmp_path) as client:
+        devices = rig.owner.volumes.readers.devices
+        for slow in ((), (1,), ()):
+            devices.latency.is_slow = slow.__contains__
+            for site, device in devices._devices.items():
+                devices.latency.update(site.device, device.channel, 0)
+            rig.calls.clear()
+            await read_all(client)
+            assert bool(rig.calls["store"]) == bool(slow)
