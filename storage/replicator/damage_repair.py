@@ -28,6 +28,8 @@ DAMAGES_A_ROUND = 256
 REPAIRS_AT_ONCE = 8
 RETRY_DELAY_S_MIN = 1.0
 RETRY_DELAY_S_MAX = 300.0
+RETRIES_MAX = 65_536
+"""A straggler's backlog has no limit. Beyond so many failures, the oldest lose their delay."""
 _MENDED = Branch("repair: a damaged copy was made whole")
 
 
@@ -106,6 +108,8 @@ class DamageRepair:
                 delay_s = min(2 * retry.delay_s, RETRY_DELAY_S_MAX)
                 at_s = self._clock.monotonic_s() + retry.delay_s
                 self._retries[damage.key] = _Retry(at_s, delay_s)
+                if len(self._retries) > RETRIES_MAX:
+                    del self._retries[next(iter(self._retries))]
                 report.left += 1
 
         is_distant = bool(damages) and any(map(self._latencies.is_distant, self._replicas))

@@ -8,6 +8,7 @@ from storage.duties.duty import free_duty
 from storage.model.mutation import MarkDamaged
 from storage.model.object import ObjectRecord
 from storage.replica import reads
+from storage.replicator import damage_repair
 from storage.replicator.damage_repair import DamageRepair, RepairReport
 from tests.storage.keeper.test_ledger import LARGE, SMALL, agreed, ledger_of, made, put
 from tests.storage.memory_store import MemoryStore, memory_store
@@ -58,3 +59,16 @@ async def test_the_last_good_copy_may_be_damaged_as_well(autojump_clock: object)
         assert await repair.run_once() == RepairReport(left=1)
         assert (await ledger_of(env).read()).lost == 1
         assert await repair.run_once() == RepairReport(left=1)  # not tried again at once
+
+
+async def test_a_lasting_backlog_takes_bounded_memory(autojump_clock, monkeypatch):
+    monkeypatch.setattr(damage_repair, "DAMAGES_A_ROUND", 2)
+    monkeypatch.setattr(damage_repair, "RETRIES_MAX", 3)
+    async with memory_store(devices=1, replicas=1) as env:
+        container, repair = await made(env), repair_of(env, 0)
+        for _ in range(2):  # overwriting ends the earlier damages without a repair
+            for name in "abcde":
+                await put(env, container, name, SMALL)
+                await damage(env, 0, name)
+            assert sum([(await repair.run_once()).left for _ in range(3)]) == 5
+            assert len(repair._retries) == 3
