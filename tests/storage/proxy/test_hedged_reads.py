@@ -8,7 +8,7 @@ from statistics import median
 import pytest
 import trio
 
-from storage.model.latency import FRESH_S
+from storage.model.latency import FRESH_S, Meter
 from storage.model.listing import Query
 from storage.proxy.agreement.voters import OPTIONAL_S_MAX, Voters
 from storage.proxy.engine import Attributes
@@ -242,3 +242,19 @@ async def test_an_account_is_read_without_a_slow_device_unless_it_is_needed(auto
         await put_without(memory, container, 2, "p")
         memory.devices[1].replica.failed = "only the slow device knows of the write"
         assert await count() == 2
+
+
+@pytest.mark.parametrize("probe_s", [0.002, 0.05])
+@pytest.mark.parametrize("local", [1, 2], ids=["data", "parity"])
+async def test_a_fast_local_fragment_causes_no_decoding(
+    autojump_clock, monkeypatch, local, probe_s
+):
+    async with cluster("ec:2+1", Network(), devices=3) as (memory, container):
+        numbers = list(memory.placement.fragments(0, memory.hasher("a", "c", "o")))
+        own, link, now_s = numbers.pop(local), Meter(), trio.current_time()
+        for _ in range(4):
+            link.record(now_s - probe_s, now_s)
+        memory.voters.replicas[own] = memory.devices[own].replica
+        memory.voters.latencies.links.update(dict.fromkeys(numbers, link))
+        monkeypatch.setattr("storage.proxy.erasure.reading.code", None)
+        await durations(6, get_range, memory.store, container)

@@ -163,3 +163,15 @@ async def test_one_copy_is_not_acknowledged_if_the_straggler_hangs(autojump_cloc
         with trio.fail_after(70), pytest.raises(UnavailableError):
             await memory.store.put_object(await found(memory), "new", PLAIN, BytesBody(DATA))
         assert await memory.store.object(await found(memory), "new") is None
+
+
+async def test_a_coded_upload_that_needs_its_straggler_succeeds_when_retried(autojump_clock):
+    async with memory_store(devices=4, replicas=3, policies=["ec:2+2"]) as memory:
+        await memory.store.create_container("a", "c", {})
+        memory.voters.latencies.uploads.record(0, 0.0, 10.0, trio.current_time())
+        slow_inside(memory, 1, "create_payload", "write")
+        with pytest.raises(UnavailableError):
+            await memory.store.put_object(await found(memory), "new", PLAIN, BytesBody(DATA))
+        assert await memory.store.object(await found(memory), "new") is None
+        await memory.store.put_object(await found(memory), "new", PLAIN, BytesBody(DATA))
+        assert await read(memory, "new") == DATA

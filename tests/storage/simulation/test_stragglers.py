@@ -9,6 +9,7 @@ import pytest
 import trio
 
 from atoll.branch import branches
+from storage.fleet.health import check_objects
 from storage.ledger.ledger import Ledger
 from storage.proxy.agreement import backlog
 from storage.proxy.engine import Attributes, BytesBody
@@ -61,6 +62,8 @@ class Client:
         node = self.scene.worker.node
         stock = await self.scene.call(lambda _: Ledger(node.placement, node.replicas).read())
         assert not stock.lost
+        checks = [reason.check for reason in check_objects(stock.summary())]
+        assert ("copies_missing" in checks) == bool(stock.short)
         return stock.short
 
 
