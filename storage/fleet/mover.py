@@ -102,6 +102,8 @@ class Mover:
             self.waiting = step.waiting
             if step.next is not None:
                 await self._take(step.next)
+        else:
+            self.waiting = ""
 
     async def _take(self, file: RingsFile) -> None:
         with self._node.epochs.request():

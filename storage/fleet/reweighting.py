@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Collection, Mapping
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from atoll.errors import OperatorError, RefusedError
@@ -200,10 +201,10 @@ class Reweighting:
         from storage.fleet.devices import incoming_bytes
 
         node, plan, before = self._node, await self._plan(rings, weights), rings.intended
-        incoming = await incoming_bytes(node, plan)
-        for number, weight in weights.items():
-            if weight.value < before[number].weight:  # it receives less than it would otherwise
-                del incoming[number]
+        # These receive less than they would otherwise, and may fill up while sizes are summed.
+        lowered = {number for number, new in weights.items() if new.value < before[number].weight}
+        arrivals = tuple(arrival for arrival in plan.arrivals if arrival.device not in lowered)
+        incoming = await incoming_bytes(node, replace(plan, arrivals=arrivals))
         if reason := find_overfull(incoming, spaces):
             subject = "weights are not adjusted" if weights else "data is not spread over the nodes"
             return f"{subject}, because {reason}"
