@@ -59,6 +59,8 @@ class _Look(NamedTuple):
 
 _RangeKey = tuple[bytes, int, frozenset[int]]
 _Doubts = dict[_RangeKey, Mapping[int, RangeState]]
+_Counts = dict[tuple[bytes, RingSize], dict[int, RangeStock]]
+"""The ranges of each ring when all devices last answered, within one read of the ledger."""
 
 
 class Ledger:
@@ -85,22 +87,25 @@ class Ledger:
                 device, the device can be removed.
         """
         doubts: _Doubts = {}
+        counts: _Counts = {}
         for look in range(LOOKS_MAX):
             if look:
                 await trio.sleep(LOOK_AGAIN_S)
             before, doubts = doubts, {}
-            stock = await self._look(frozenset(away), doubts)
+            stock = await self._look(frozenset(away), doubts, counts)
             if doubts == before:
                 break  # nothing seems short, or it remains so
         return stock
 
-    async def _look(self, away: frozenset[int], doubts: _Doubts) -> Stock:
+    async def _look(self, away: frozenset[int], doubts: _Doubts, counts: _Counts) -> Stock:
         """Count everything once; add ranges that may be short only for a moment to `doubts`."""
         stock = Stock()
         looks: dict[_RangeKey, _Look] = {}
         for ring in self._rings():
             states = await self._states(ring, stock.silent)
             total = RingStock(ring.name, 1 << ring.size.power, ring.size.width)
+            earlier = None if stock.silent else counts.get((ring.key, ring.size))
+            current: dict[int, RangeStock] = {}
             for number in sorted({one for held in states.values() for one in held}):
                 shape = of_range(ring.shapes, number)
                 here = {device: held[number] for device, held in states.items() if number in held}
@@ -113,7 +118,13 @@ class Ledger:
                     looks[key] = known
                     found = known.found
                 if found.missing(shape):
-                    doubts[key] = here
+                    # In a busy cluster, each look finds writes in progress in other ranges.
+                    before = found if earlier is None else earlier.get(number, RangeStock())
+                    if before.missing(shape):
+                        doubts[key] = here
+                    else:
+                        found = before
+                current[number] = found
                 partition = position_of(number, total.partitions)
                 if found.copies is not None:
                     total.take(partition, found.missing(shape))
@@ -121,6 +132,8 @@ class Ledger:
                 if ring.kind is None:
                     stock.distances.update(found.distances)
             stock.rings.append(total)
+            if not stock.silent:
+                counts[ring.key, ring.size] = current
         self._looks = looks
         count_unreadable(stock, self._placement)
         return stock

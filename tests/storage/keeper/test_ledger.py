@@ -15,7 +15,7 @@ from storage.device.folder import DeviceFolder
 from storage.duties.duty import free_duty
 from storage.ledger.copy_count import Stock
 from storage.ledger.fsck import Findings, Fsck, OpenDevice
-from storage.ledger.ledger import Ledger
+from storage.ledger.ledger import LOOK_AGAIN_S, Ledger
 from storage.ledger.remote_devices import Elsewhere
 from storage.model.container import ContainerRecord
 from storage.model.errors import StoreError
@@ -279,3 +279,26 @@ async def test_fsck_finds_a_record_whose_tier_object_is_missing() -> None:
 
         await env.store.delete_object(container, "lost")
         assert fsck(env).dangling == 0
+
+
+@pytest.mark.parametrize("stays_short", [False, True])
+async def test_a_stream_of_writes_in_progress_is_no_shortage(autojump_clock, stays_short) -> None:
+    async with memory_store(devices=3, replicas=3) as env, trio.open_nursery() as nursery:
+        container = await made(env)
+
+        async def put_two_copies(name: str) -> None:
+            env.devices[1].replica.failed = "late"
+            await put(env, container, name, SMALL)
+            env.devices[1].replica.failed = None
+
+        async def write() -> None:
+            for name in "abcde":
+                await put_two_copies(name)
+                await trio.sleep(LOOK_AGAIN_S)
+                await put(env, container, name, SMALL)
+
+        if stays_short:
+            await put_two_copies("short")
+        nursery.start_soon(write)
+        await trio.sleep(LOOK_AGAIN_S / 2)
+        assert len((await ledger_of(env).read()).rings[-1].short) == stays_short
