@@ -17,6 +17,7 @@ from atoll.ticking import rest
 from atoll.world import DiskError
 from storage.device.lmdb_index import LmdbIndex
 from storage.device.pack_index import read_totals
+from storage.device.space import FREE_RATIO_MIN
 from storage.model.index import Index, IndexFullError
 from storage.model.seal import DamagedError
 from storage.writer.compaction import BUSY_LEVEL, QUIET_LEVEL, URGENT_LEVEL
@@ -27,6 +28,8 @@ from storage.writer.writer import Writer
 INTERVAL_S: Final = 0.5
 QUIET_S: Final = 3.0
 """Compaction during a mass deletion would copy what is about to be deleted."""
+WAITING_RATIO_MIN: Final = 2 * FREE_RATIO_MIN
+"""With less space available, waiting for deletions to end could make the device nearly full."""
 RETRY_S: Final = 60.0
 PAUSES: Final = 3
 BUSY_PAUSES: Final = 6
@@ -91,7 +94,8 @@ class PackUpkeep:
             self._removals, self._quiet_at = self._writer.removals, now + QUIET_S
         if self._writer.is_short_of_space:
             return URGENT_LEVEL
-        return QUIET_LEVEL if now >= self._quiet_at else BUSY_LEVEL
+        may_wait = now < self._quiet_at and self._writer.has_available(WAITING_RATIO_MIN)
+        return BUSY_LEVEL if may_wait else QUIET_LEVEL
 
     async def _work(self) -> None:
         service, self._is_blocked = self._service, False

@@ -321,7 +321,8 @@ class Writer:
         self.revoked_keys: RevokedKeys = tuple
         self.appender = appender or PackAppender(payloads)
         self.compaction = Compaction(index, payloads, self.appender, self.transact, self._make_room)
-        spare_bytes = int(payloads.disk.total_bytes(payloads.root) * SHORT_OF_SPACE_RATIO)
+        self._total_bytes = payloads.disk.total_bytes(payloads.root)
+        spare_bytes = int(self._total_bytes * SHORT_OF_SPACE_RATIO)
         self._short_bytes = max(floor_bytes, reserve_bytes) + spare_bytes
         self._last_room_bytes = payloads.disk.free_bytes(payloads.root)
         with index.snapshot() as snapshot:
@@ -331,6 +332,10 @@ class Writer:
     def is_short_of_space(self) -> bool:
         """Whether the disk was almost full when it was last measured."""
         return self._last_room_bytes < self._short_bytes
+
+    def has_available(self, ratio: float) -> bool:
+        """Return whether new data could take this part of the disk when it was last measured."""
+        return self._last_room_bytes - self.data_floor_bytes >= ratio * self._total_bytes
 
     def hold(self, size_bytes: int) -> None:
         """Keep space free for reserved volumes, above the headroom that they need on any disk."""

@@ -366,3 +366,21 @@ async def test_the_upkeep_starts_with_the_feature_and_leaves_an_idle_disk_alone(
         assert not device.operations
         assert upkeep.status()["is_converted"]
         nursery.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize(("free_ratio", "compacts"), [(0.3, False), (0.12, True)])
+async def test_steady_deletions_do_not_let_garbage_make_a_disk_nearly_full(
+    autojump_clock, monkeypatch, free_ratio, compacts
+):
+    device = Device()
+    monkeypatch.setattr(MemoryDisk, "free_bytes", lambda disk, _: int(free_ratio * disk.size_bytes))
+    assert device.accepts(*map(device.publish, range(40)))
+    service = DiskService(device.writer, simulated_world(0))
+    upkeep = PackUpkeep(device.index, device.writer, service, lambda: True)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(upkeep.run)
+        for number in range(0, 40, 4):
+            assert device.accepts(delete(number))
+            await trio.sleep(1)
+        assert bool(device.writer.compaction.moved_bytes) == compacts
+        nursery.cancel_scope.cancel()
