@@ -16,7 +16,7 @@ from tests.model_checker.model import Unavailable
 from tests.model_checker.run import report
 from tests.model_checker.test_sites import follow
 from tests.soak import health
-from tests.soak.sites import PATIENCE_S, command
+from tests.soak.sites import NODES, PATIENCE_S, command
 from tests.soak.soak import OFFSITE, Soak
 from tests.soak.volumes import Guest
 
@@ -81,6 +81,15 @@ def add_disk(soak: Soak) -> None:
         preview = json.loads(command(node, "device", "add", "--preview", "--json"))
         cluster.mount(preview["device"], Path(preview["folder"]))
         _change_device(soak, node, "add")
+        soak.extend_ballast()
+
+
+def add_node(soak: Soak) -> None:
+    """Join a sixth node, in the first round, and store a disk's worth of data."""
+    if len(soak.cluster.nodes) == NODES:
+        _wait_for_rings(soak)
+        soak.cluster.join(command(soak.survivor, "cluster", "token").split()[-1])
+        _wait_for_rings(soak)
         soak.extend_ballast()
 
 
@@ -156,6 +165,6 @@ EVENTS = {
     event.__name__: event
     for event in (
         *(kill_node, kill_processes, slow_node, slow_disk, fill_disk, replace_disk, add_disk),
-        *(rotate_master_key, rotate_cluster_keys, restore_backups),
+        *(add_node, rotate_master_key, rotate_cluster_keys, restore_backups),
     )
 }

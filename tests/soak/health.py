@@ -29,8 +29,8 @@ class State(NamedTuple):
     required: Mapping[str, str]
     allowed: frozenset[str] = frozenset()
 
-    def with_little_space(self) -> "State":
-        return State(self.required, self.allowed | {"device_nearly_full", "weights"})
+    def allowing(self, *checks: str) -> "State":
+        return State(self.required, self.allowed.union(checks))
 
 
 HEALTHY = State({})

@@ -1,9 +1,12 @@
 """The primary site, on small disks and with default settings, and its standby."""
 
+import json
 import shutil
+import subprocess
 from pathlib import Path
 
 from atoll.config import DeviceSettings
+from benchmarks.load import free_port
 from storage.data_folder import StorageFolder
 from storage.device.space import FREE_RATIO_MIN, floor_bytes
 from tests.cloud.running_cloud import RunningCloud
@@ -64,6 +67,21 @@ class Primary(Cluster):
             self.mount(index, StorageFolder(self.site.folder.node(index).root).device(index))
         self.start(NODES, program=PREVIOUS_RELEASE)
 
+    def join(self, token: str) -> None:
+        """Add a node, and move its device to a disk before its first start, as the manual says."""
+        root, device = self.site.folder.node(len(self.nodes)).root, len(self.disks)
+        listen, address = (f"{self.nodes[0].host}:{free_port()}" for _ in range(2))
+        node = Node(root, listen, self.site)
+        flags = "--name", root.name, "--listen", listen, "--address", address
+        command(node, "node", "join", token, "--no-standby", "--no-compute", *flags)
+        folder = node.storage.device(device)
+        contents = folder.rename(self._folder / f"device-{device}")
+        self.mount(device, folder)
+        subprocess.run(["mv", *contents.iterdir(), folder], check=True)
+        self.callback(node.end)
+        self.nodes.append(node)
+        self.start_nodes()
+
     def mount(self, device: int, folder: Path) -> None:
         disk = FaultyDisk(self._folder / f"disk-{device}", folder)
         assert disk.mount(DISK_BYTES), "cannot mount a loop device"
@@ -108,3 +126,8 @@ class Standby(RunningCloud):
 
     def running(self) -> list[RunningCloud]:
         return [self]
+
+    def is_in_first_copy(self) -> bool:
+        if not self.starts:
+            return False
+        return not json.loads(command(self, "site", "status", "--json"))["complete_ms"]

@@ -135,7 +135,11 @@ class Soak:
             result = json.loads(done.stdout)
             self.monitor.record("health", "verdict", done.returncode)
             report(f"health: {result['verdict']} {[one['message'] for one in result['reasons']]}")
-            actual = state.with_little_space() if self.cluster.tight_devices() else state
+            actual = state
+            if self.cluster.tight_devices():
+                actual = actual.allowing("device_nearly_full", "weights")
+            if "replication_lag" in done.stdout and self.standby.is_in_first_copy():
+                actual = actual.allowing("replication_lag")
             if problems := health.contradictions(actual, result):
                 time.sleep(2)  # the command competes with the repair for the CPU
                 raise Unavailable("; ".join(problems))
@@ -150,7 +154,8 @@ class Soak:
             self._ballast.check(self._client)
             for guest in self.guests:
                 guest.check()
-            retry(partial(devices.check_fsck, self.cluster))
+            for node in self.cluster.nodes:
+                retry(partial(devices.check_fsck, node))
             self._verify_standby()
             self._check_coverage()
             prune_unreferenced(self._client, self._run.buckets)
