@@ -29,6 +29,7 @@ class Poller:
     def __init__(self, few_max: int = FEW_MAX) -> None:
         self._few_max = few_max
         self._woken = 0
+        self._resumed = 0
         self._epoll = select.epoll()
         self._tasks: dict[int, trio.lowlevel.Task] = {}
         self._watched: set[int] = set()
@@ -86,7 +87,9 @@ class Poller:
             return trio.lowlevel.Abort.SUCCEEDED
 
         await trio.lowlevel.wait_task_rescheduled(abort)
-        join(self._woken, is_quiet=len(self._watched) - len(self._tasks) == 1)
+        self._resumed += 1
+        is_quiet = len(self._watched) - len(self._tasks) == 1
+        join(self._woken, is_quiet=is_quiet, is_first=self._resumed == 1)
         if handle not in self._watched:
             raise trio.ClosedResourceError("the socket was closed")
 
@@ -96,7 +99,7 @@ class Poller:
             while True:
                 await trio.lowlevel.wait_readable(self._epoll.fileno())
                 ready = self._epoll.poll(0)
-                self._woken = len(ready)
+                self._woken, self._resumed = len(ready), 0
                 for handle, events in ready:
                     if events & _ENDS:
                         self._ended.add(handle)

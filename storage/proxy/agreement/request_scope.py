@@ -11,10 +11,15 @@ from typing import Final
 
 import trio
 
+from atoll.cohort import is_leader
 from storage.model.versions import Sight
+from storage.proxy.agreement.leases import LEASE_S
 
 AGE_S_MAX: Final = 2.0
 """Older requests need current leases, so a client cannot evade a change by sending slowly."""
+RENEWAL_MARGIN_S: Final = LEASE_S / 2
+"""The leader of a cohort needs leases that last this much longer, so it renews them early. If one
+expired on a busy server, every request in progress would pay for prefetching."""
 
 
 class RequestScope:
@@ -22,14 +27,16 @@ class RequestScope:
 
     Attributes:
         arrived: by trio's clock.
+        lease_time: when its leases must be valid; never before it arrived.
         has_read_records: whether it needed a record that no lease covers, such as an access key.
         sight: the prefetched versions of the name that it will write, and that name's prefix.
     """
 
-    __slots__ = ("arrived", "has_read_records", "sight")
+    __slots__ = ("arrived", "has_read_records", "lease_time", "sight")
 
     def __init__(self) -> None:
         self.arrived = trio.current_time()
+        self.lease_time = self.arrived + RENEWAL_MARGIN_S if is_leader() else self.arrived
         self.has_read_records = False
         self.sight: tuple[Sight, bytes] | None = None
 
@@ -40,14 +47,14 @@ request_scope: Final[ContextVar[RequestScope | None]] = ContextVar("request_scop
 def request_time() -> float:
     """Return the time at which a lease must be valid for the current request."""
     scope, now = request_scope.get(), trio.current_time()
-    return scope.arrived if scope is not None and now - scope.arrived < AGE_S_MAX else now
+    return scope.lease_time if scope is not None and now - scope.arrived < AGE_S_MAX else now
 
 
 def advance_request_time() -> None:
     """Make the current request see all changes that have been acknowledged by now."""
     scope = request_scope.get()
     if scope is not None:
-        scope.arrived = trio.current_time()
+        scope.arrived = scope.lease_time = trio.current_time()
         scope.sight = None
 
 

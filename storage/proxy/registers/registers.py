@@ -135,8 +135,10 @@ class Registers:
         This repairs nothing, so it is harmless if the name has long left its policy.
         """
         payload_bytes = BATCH_PAYLOAD_BYTES if with_payload else 0
+        batching = self._with_payloads if with_payload else self._standings
         try:
-            (answer,) = await self._read_batch(payload_bytes, name.voters, [name.prefix])
+            if (answer := await batching.read(name.voters, name.prefix)) is None:
+                (answer,) = await self._read_batch(payload_bytes, name.voters, [name.prefix])
             _see_here(None if answer is None else answer[0].head)
         except (UnavailableError, MovedError):
             return None

@@ -9,7 +9,7 @@ import pytest
 import trio
 import trio.testing
 
-from atoll.cohort import is_alone
+from atoll.cohort import SIZE_MIN, is_alone, is_leader
 from atoll.http.burst import Burst
 from atoll.http.poller import Poller
 from atoll.http.transport import SocketTransport
@@ -188,24 +188,27 @@ async def test_a_connection_that_waits_after_its_poller_ended_still_gets_data():
         assert await ours.recv(1) == b"x"
 
 
-async def test_a_request_is_alone_if_all_other_connections_wait() -> None:
-    poller, alone = Poller(), []
-    pairs = [socket.socketpair() for _ in range(4)]
+async def test_a_request_knows_whether_it_is_alone_or_leads_a_cohort() -> None:
+    poller, alone, leading = Poller(), [], []
+    pairs = [socket.socketpair() for _ in range(2 + SIZE_MIN)]
 
     async def serve(sock: socket.socket) -> None:
         await poller.wait(sock.fileno())
         alone.append(is_alone())
+        leading.append(is_leader())
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(poller.run)
         for ours, _ in pairs:
             poller.add(ours.fileno())
             nursery.start_soon(serve, ours)
-        for _, theirs in pairs[:2]:
+        for group in pairs[:1], pairs[1:2], pairs[2:]:
             await trio.testing.wait_all_tasks_blocked()
-            theirs.send(b"x")
+            for _, theirs in group:
+                theirs.send(b"x")
         await trio.testing.wait_all_tasks_blocked()
         nursery.cancel_scope.cancel()
     for sock in chain(*pairs):
         sock.close()
-    assert alone == [True, False]
+    assert alone == [True, False] + [False] * SIZE_MIN
+    assert leading == [False, False, True] + [False] * (SIZE_MIN - 1)

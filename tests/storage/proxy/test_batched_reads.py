@@ -8,7 +8,9 @@ import trio
 from trio.testing import MockClock, assert_no_checkpoints, wait_all_tasks_blocked
 
 from atoll.cohort import is_alone, join
+from atoll.concurrency import gather
 from storage.proxy.agreement.batching import KEYS_MAX, PATIENCE_S, Batching
+from storage.proxy.agreement.leases import LEASE_S
 from storage.proxy.engine import Attributes
 from storage.replica import reads
 from storage.replica.interface import ReplicaFailedError
@@ -66,6 +68,16 @@ async def test_each_device_is_read_once(memory: MemoryStore) -> None:
     seen = watch(memory)
     assert await get_together(memory, [*NAMES, "absent"]) == {n: n.encode() for n in NAMES}
     assert seen == [reads.STANDINGS] * 3
+
+
+async def test_reads_under_an_expired_lease_share_a_batch(
+    memory: MemoryStore, autojump_clock: MockClock
+) -> None:
+    await trio.sleep(LEASE_S)
+    seen = watch(memory)
+    lookups = await gather(lambda name: memory.store.look_up("a", "c", name), NAMES * 2)
+    assert [lookup.record.name for lookup in lookups] == NAMES * 2
+    assert len(seen) < len(NAMES * 2)
 
 
 async def test_a_lone_request_waits_for_no_batch() -> None:

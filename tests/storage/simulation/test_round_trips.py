@@ -7,6 +7,7 @@ from functools import partial
 import pytest
 import trio
 
+from atoll.cohort import SIZE_MIN, join
 from storage.proxy.agreement.request_scope import request_scope
 from storage.proxy.settings import EngineSettings
 from storage.s3.iam.model import Key, User
@@ -199,6 +200,31 @@ def test_concurrent_reads_take_one_round_trip():
         return trips
 
     assert run_sites(work) == {1}
+
+
+@pytest.mark.parametrize("method", ["GET", "PUT"])
+def test_only_the_leader_of_a_cohort_renews_leases(method):
+    async def work(sites, links):
+        prefetcher, renewers = sites[0].s3.app._prefetcher, set()
+
+        async def run_with(authenticate, request, hint, usual=prefetcher.run_with):
+            renewers.add(request.key)
+            await usual(authenticate, request, hint)
+
+        async def send(method, number):
+            join(SIZE_MIN, is_first=number == 0)
+            assert (await sites[0].owner.request(method, f"/bucket/{number}")).status == 200
+
+        await links.change(0.01)
+        for turn in range(10):
+            async with trio.open_nursery() as nursery:
+                for number in range(SIZE_MIN):
+                    nursery.start_soon(send, method if turn else "PUT", number)
+                await trio.sleep(0.03)
+            prefetcher.run_with = run_with
+        return renewers
+
+    assert run_sites(work) == {"0"}
 
 
 def test_parts_are_listed_beside_older_nodes():
