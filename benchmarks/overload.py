@@ -4,9 +4,8 @@ The peak is the better of two closed loops that shed nothing. The overload follo
 schedule, with up to 3,000 connections to each node; when all wait for answers, fewer requests are
 sent than scheduled. Large uploads use `Expect: 100-continue`.
 
-Each refused large upload costs a connection. Accepting and refusing them takes about a third of two
-cores, which the nodes share with the load generator. The peak is measured first, so a disk that
-slows down under sustained writes lowers the ratio further.
+Each refused large upload costs a connection. The nodes share two cores with the load generator.
+The peak is measured first, so the ratio falls if the machine or its disk slows down during the run.
 
 The quiet tenant is another account that writes and reads 4 KiB through all nodes in turn, one
 request at a time. It competes with the overload for the same two cores, which a quarter of the

@@ -35,13 +35,15 @@ REFUSALS_PER_TICK: Final = 20
 """A refusal costs a good part of a small request, so unpaced ones would displace all real work."""
 LATE_S: Final = 0.003
 """A tick that is this late shows that the process is short of CPU time."""
+LATE_REFUSALS_PER_TICK: Final = 10
 QUIET_REFUSALS_PER_TICK: Final = 4
 """The pace beside a quiet tenant, whose requests would otherwise wait behind the refusals."""
 QUIET_BACKLOG_MAX: Final = 3072
 """With more refusals pending, freeing connections matters more than the cost."""
 LARGE_BODY_REFUSALS: Final = 2
-"""How many refusals that of a large body counts as, because it also costs the connection.
-After a late tick, every refusal counts as much."""
+"""How many refusals that of a large body counts as, because it also costs the connection."""
+STOP_REFUSALS_PER_TICK: Final = 512
+"""At the usual pace, a full backlog would outlast the deadline of a stop."""
 STALLS_MAX: Final = 3
 """A fast client is found stalled now and then, for example just after `100 Continue`."""
 LEASE_TICKS: Final = 100
@@ -105,6 +107,7 @@ class Admission:
 
     Attributes:
         shed_count: how many requests were shed.
+        is_stopping: set by the server, which then waits for the pending refusals.
     """
 
     def __init__(
@@ -114,6 +117,7 @@ class Admission:
         identify: Callable[[Scope], Awaitable[str]] | None = None,
     ) -> None:
         self.shed_count = 0
+        self.is_stopping = False
         self._is_exempt = is_exempt
         self._identify = identify
         self._slots = slots
@@ -263,14 +267,16 @@ class Admission:
 
     def _refuse(self, now: float, *, is_late: bool) -> None:
         """Let the application refuse some of the requests that were shed."""
-        budget, cost = REFUSALS_PER_TICK, 1
-        if sum(len(queue) for queue in self._refused.queues.values()) <= QUIET_BACKLOG_MAX:
+        budget = REFUSALS_PER_TICK
+        if self.is_stopping:
+            budget = STOP_REFUSALS_PER_TICK
+        elif sum(len(queue) for queue in self._refused.queues.values()) <= QUIET_BACKLOG_MAX:
             if now < self._quiet_until:
                 budget = QUIET_REFUSALS_PER_TICK
             elif is_late:
-                cost = LARGE_BODY_REFUSALS
+                budget = LATE_REFUSALS_PER_TICK
         while budget > 0 and (ticket := self._refused.pop()) is not None:
-            budget -= LARGE_BODY_REFUSALS if ticket.slots > 1 else cost
+            budget -= LARGE_BODY_REFUSALS if ticket.slots > 1 else 1
             _wake(ticket)
 
 

@@ -74,5 +74,7 @@ class Service:
     def stop(self) -> None:
         """Let every connection close after its current request."""
         self.stopping = True
+        if self.admission is not None:
+            self.admission.is_stopping = True
         for connection in list(self.connections):
             connection.stop_if_idle()

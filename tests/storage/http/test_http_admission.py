@@ -8,6 +8,9 @@ import trio
 
 from atoll.http import admission as module
 from atoll.http.admission import SHED, Admission, release_slot
+from atoll.http.limits import Limits
+from atoll.http.service import Service
+from atoll.world import real_world
 from storage.processes.front import is_monitoring
 from tests.storage.http.http_harness import GET, echo, ignore_body
 from tests.storage.http.test_http_server import PUT, receive_all, responses, serving
@@ -36,15 +39,15 @@ class Model:
         self.served, self.shed = [], []
         self._nursery = nursery
 
-    def send(self, handler, client=None):
-        self._nursery.start_soon(self.request, handler, client or FastClient())
+    def send(self, handler, client=None, body_bytes=0):
+        self._nursery.start_soon(self.request, handler, client or FastClient(), "", body_bytes)
 
-    async def request(self, handler, client, tenant=""):
+    async def request(self, handler, client, tenant="", body_bytes=0):
         ticket, scope = self.admission.open(client), {"raw_path": b"/a", "method": "GET"}
         scope["tenant"] = tenant
         arrived = trio.current_time()
         try:
-            if not self.admission.try_enter(ticket, 0):
+            if not self.admission.try_enter(ticket, body_bytes):
                 await self.admission.wait(ticket, scope)
             (self.shed if SHED in scope else self.served).append(trio.current_time() - arrived)
             if SHED not in scope:
@@ -141,16 +144,29 @@ async def test_anonymous_requests_do_not_slow_a_flood(autojump_clock):
         assert len(server.served) == pytest.approx(800, abs=16)
 
 
-async def test_refusals_slow_down_while_the_process_is_short_of_cpu_time(autojump_clock):
+@pytest.mark.parametrize(("body_bytes", "per_tick"), [(0, 20), (2**20, 10)])
+async def test_refusals_slow_down_while_the_process_is_short_of_cpu_time(
+    autojump_clock, body_bytes, per_tick
+):
     async with model() as server:
         for _ in range(200):
-            server.send(QUICK)
+            server.send(QUICK, body_bytes=body_bytes)
         while not server.shed:
             await trio.sleep(0.013)
-        assert len(server.shed) == 20
+        assert len(server.shed) == per_tick
         autojump_clock.jump(0.1)
         await trio.sleep(0.01)
-        assert len(server.shed) == 30
+        assert len(server.shed) == 1.5 * per_tick
+
+
+async def test_a_stop_does_not_wait_for_the_pace_of_refusals(autojump_clock):
+    async with model() as server:
+        for _ in range(1000):
+            server.send(QUICK, body_bytes=2**20)
+        await trio.sleep(3)
+        Service(echo, Limits(), real_world().clock, print, admission=server.admission).stop()
+        await trio.sleep(0.5)
+        assert len(server.served) + len(server.shed) == 1000
 
 
 async def test_a_burst_is_not_shed(autojump_clock):
