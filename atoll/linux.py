@@ -8,11 +8,15 @@ from __future__ import annotations
 
 import ctypes
 import os
+import struct
 from pathlib import Path
 from typing import Final
 
 _PIDFD_SEND_SIGNAL: Final = 424  # numbers from 424 on are the same on every architecture
 _PIDFD_OPEN: Final = 434
+_SCHED_SETATTR: Final = {"x86_64": 314, "aarch64": 274}
+_SCHED_ATTR: Final = struct.Struct("IIQiIQQQ")
+_BATCH_SLICE_NS: Final = 20_000_000
 _MFD_CLOEXEC: Final = 1
 _RWF_NOWAIT: Final = 8
 _AT_FDCWD: Final = -100
@@ -43,6 +47,18 @@ def pidfd_send_signal(pidfd: int, signal_number: int) -> None:
 def exchange_paths(first: Path, second: Path) -> None:
     """Swap two files or folders of one file system atomically."""
     _checked(_LIBC.renameat2(_AT_FDCWD, bytes(first), _AT_FDCWD, bytes(second), _RENAME_EXCHANGE))
+
+
+def schedule_as_batch() -> None:
+    """Let other threads go before this one and those that it starts, with the same share of CPU.
+
+    It no longer preempts others when it wakes, and from Linux 6.12 on its long time slice lets
+    them preempt it. This is only a hint, so it does nothing where the system refuses it.
+    """
+    number = _SCHED_SETATTR.get(os.uname().machine)
+    if number is not None and os.sched_getscheduler(0) == os.SCHED_OTHER:
+        fields = _SCHED_ATTR.size, os.SCHED_BATCH, 0, os.nice(0), 0, _BATCH_SLICE_NS, 0, 0
+        _LIBC.syscall(ctypes.c_long(number), 0, _SCHED_ATTR.pack(*fields), 0)
 
 
 def read_cached(fd: int, buffer: memoryview, offset: int) -> int:

@@ -36,8 +36,7 @@ from benchmarks.store import scratch_folder
 from storage.data_folder import StorageFolder
 from storage.device.folder import DeviceFolder
 from storage.node.report import ask_supervisor, devices_up
-from storage.placement.rings import read_rings
-from storage.placement.rings_file import Stage, read_epoch
+from storage.placement.rings_file import Stage, read_epoch, read_rings_file
 
 NODES, COPIES = 4, 3
 SMALL_BYTES, LARGE_BYTES = 4 * KIB, 16 * MIB
@@ -157,7 +156,9 @@ def _wait_for_stage(node: Path, epoch: int, is_wanted: Callable[[Stage], bool]) 
 
     while True:
         _wait_for(has_changed)
-        file = read_rings(disk, folder).file
+        file = read_rings_file(disk, folder)  # decoding the rings would hold the client's GIL
+        if file is None:
+            raise RefusedRequestError(f"{folder}: the rings are missing")
         epoch = file.epoch
         if is_wanted(file.stage):
             return epoch

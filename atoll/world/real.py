@@ -9,6 +9,7 @@ import os
 import random
 import resource
 import struct
+import threading
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
@@ -77,6 +78,27 @@ class SystemClock:
     monotonic_s = staticmethod(time.monotonic)
 
 
+def _disk_reads() -> int:
+    usage = resource.getrusage(resource.RUSAGE_THREAD)
+    return usage.ru_majflt + usage.ru_inblock
+
+
+class _ReadAhead(threading.local):
+    """Counts the I/O that non-blocking reads start. Linux charges it to the thread like a miss."""
+
+    disk_reads = 0
+
+    def read_cached(self, fd: int, buffer: memoryview, offset: int) -> int:
+        before = _disk_reads()
+        try:
+            return read_cached(fd, buffer, offset)
+        finally:
+            self.disk_reads += _disk_reads() - before
+
+
+_read_ahead = _ReadAhead()
+
+
 class RealFile:
     """A file descriptor."""
 
@@ -134,7 +156,7 @@ class RealFile:
                 if wait:
                     count = os.preadv(self._fd, [view[done:]], offset + done)
                 else:
-                    count = read_cached(self._fd, view[done:], offset + done)
+                    count = _read_ahead.read_cached(self._fd, view[done:], offset + done)
                 if not count:
                     break
                 done += count
@@ -414,8 +436,7 @@ class RealDisk:
 
     def misses(self) -> int:
         """Return a count that grows whenever the calling thread misses the page cache."""
-        usage = resource.getrusage(resource.RUSAGE_THREAD)
-        return usage.ru_majflt + usage.ru_inblock
+        return _disk_reads() - _read_ahead.disk_reads
 
     def free_bytes(self, path: Path) -> int:
         """Return how many bytes can still be written below the path."""

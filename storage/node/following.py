@@ -7,6 +7,7 @@ from pathlib import Path
 
 import trio
 
+from atoll.gil import yielding
 from atoll.log import get_logger
 from atoll.ticking import note_activity, rest
 from atoll.world import DiskError, World
@@ -81,8 +82,9 @@ class RingFollower:
                 log.warning("the rings cannot be read", reason=str(error))
 
     def _read(self) -> tuple[Rings, Placement]:
-        rings = read_rings(self._world.disk, self._folder)
-        return rings, rings.placement()
+        with yielding():
+            rings = read_rings(self._world.disk, self._folder)
+            return rings, rings.placement()
 
     def _adopt(self, rings: Rings, placement: Placement) -> None:
         note_activity()

@@ -12,6 +12,7 @@ import trio
 
 from atoll.config import DeviceSettings
 from atoll.data_folder import DataFolder
+from atoll.linux import schedule_as_batch
 from atoll.log import get_logger
 from atoll.node_tls import keep_renewed
 from atoll.roles import RoleContext
@@ -106,7 +107,9 @@ async def main(context: RoleContext) -> None:
         KeyFileError: the file of master keys cannot be used.
     """
     # A nice value belongs to a thread, and is inherited, so this comes before all other threads.
-    os.nice(context.config[StorageSettings].keeper_nice)
+    if nice := context.config[StorageSettings].keeper_nice:
+        os.nice(nice)
+        schedule_as_batch()
     changed = trio.Event()
 
     async def read_again() -> None:

@@ -62,6 +62,7 @@ from storage.replica.reads import (
     BUNDLE,
     CONTAINER,
     FRAGMENTS,
+    SCANS,
     SHARED_DIGESTS,
     STANDING_WITH_PAYLOAD,
     STANDINGS,
@@ -70,6 +71,7 @@ from storage.replica.reads import (
     Arguments,
     Read,
 )
+from storage.replica.scans import Scans
 from storage.writer.client import (
     CommitUnknownError,
     DeviceUnavailableError,
@@ -127,6 +129,7 @@ class LocalReplica:
         self._index_reads = CachedReads(world, self.read_timer)
         self._container_reads = CachedReads(world, self.read_timer)  # warm when objects are cold
         self._openings = CachedReads(world, self.read_timer)
+        self.scans = Scans(world.clock, self._index_reads)
         self.failed: str | None = None
         self.is_filled = True
 
@@ -194,6 +197,8 @@ class LocalReplica:
         look: Callable[..., T] = self._in_snapshot
         cached = self._reads_of(read)
         try:
+            if read in SCANS:
+                return await self.scans.run(look, cached.is_cold, read, arguments)
             if cached.is_cold:
                 return await cached.apart(look, True, read, arguments)
             return cached.here(look, False, read, arguments)

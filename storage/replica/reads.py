@@ -550,3 +550,9 @@ Args:
 
 FRAGMENT_DEBTS = Read("fragment_debts", read_debts, (plain, plain), many(named(FragmentDebt)))
 """Writes whose fragments must be checked, starting at a key."""
+
+SCANS: Final[set[object]] = {
+    RANGE_STATES.function, SUBRANGE_STATES.function, SHARED_DIGESTS.function,
+    RANGE_DIGESTS.function, RANGES.function, STRETCH.function, ROW_STRETCH.function,
+}  # fmt: skip
+"""The functions of the reads that run through `storage.replica.scans`."""

@@ -56,8 +56,12 @@ class ReplicaService:
     def handlers(self) -> dict[str, Handler]:
         """Return the handlers for an `RpcServer`."""
         found = {
-            name: Handler(partial(self._read_index, name), is_at_once=True, unless=self._is_cold)
-            for name in reads.BY_NAME
+            name: Handler(
+                partial(self._read_index, name),
+                is_at_once=True,
+                unless=self._scans_wait if read.function in reads.SCANS else self._is_cold,
+            )
+            for name, read in reads.BY_NAME.items()
         }
         fragments = reads.FRAGMENTS.name  # may wait for the disk process
         found |= {
@@ -78,6 +82,12 @@ class ReplicaService:
         return any(
             isinstance(one.replica, LocalReplica) and one.replica.is_cold
             for one in self._exports.values()
+        )
+
+    def _scans_wait(self) -> bool:
+        return self._is_cold() or any(
+            isinstance(export.replica, LocalReplica) and export.replica.scans.are_long
+            for export in self._exports.values()
         )
 
     def replica(self, number: Any, device_id: Any) -> Replica:

@@ -3,6 +3,7 @@
 import errno
 import os
 import signal
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -52,3 +53,15 @@ def test_a_read_that_would_wait_is_refused(monkeypatch):
     with os.fdopen(reader), os.fdopen(writer, "w"), pytest.raises(OSError) as caught:
         linux.read_cached(reader, memoryview(bytearray(1)), -1)
     assert caught.value.errno in (errno.EAGAIN, errno.EOPNOTSUPP)
+
+
+def test_a_batch_thread_keeps_its_nice_value():
+    def schedule():
+        nice = os.nice(1)
+        linux.schedule_as_batch()
+        return os.sched_getscheduler(0), os.nice(0) - nice
+
+    if os.sched_getscheduler(0) != os.SCHED_OTHER:
+        pytest.skip("the tests run under another scheduling policy")
+    with ThreadPoolExecutor(1) as pool:
+        assert pool.submit(schedule).result() == (os.SCHED_BATCH, 0)

@@ -169,6 +169,7 @@ BANS = (
             "atoll/privileges/view.py",  # a pooled thread would stay in the namespace
             "atoll/world/direct.py",
             "atoll/world/early_sync.py",
+            "atoll/world/real.py",  # a counter for each thread
             "atoll/world/write_steps.py",  # locks between the threads that write
             "net/agent/netns.py",
             "net/agent/tuntap.py",  # a lock between the threads that open taps

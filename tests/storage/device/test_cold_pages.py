@@ -2,6 +2,7 @@
 
 import os
 import threading
+from contextlib import closing, suppress
 from unittest.mock import Mock
 
 import pytest
@@ -60,6 +61,15 @@ async def test_after_one_miss_threads_read_until_all_is_cached(replica):
         assert thread != threading.get_ident()
     threads = [(await replica.read(GET, key))[1] for _ in range(4 * page_cache.HITS_UNTIL_WARM)]
     assert threading.get_ident() in threads
+
+
+def test_a_read_that_does_not_wait_is_no_miss(index, tmp_path):
+    disk = real_world().disk
+    with closing(disk.open(tmp_path / "data.mdb")) as file:
+        before = disk.misses()
+        with suppress(BlockingIOError):
+            file.read_into(bytearray(200_000), 0, wait=False)
+        assert disk.misses() == before
 
 
 async def test_reads_of_a_slow_disk_stay_in_threads(replica, monkeypatch):

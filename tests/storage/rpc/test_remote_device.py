@@ -19,7 +19,7 @@ from storage.model.blocks import BLOCK_SIZE_BYTES
 from storage.model.mutation import PutObject
 from storage.model.object import ObjectRecord, Where, object_prefix
 from storage.proxy.payloads.copying import copy_payload
-from storage.replica import reads
+from storage.replica import reads, scans
 from storage.replica.interface import ReplicaFailedError
 from storage.rpc import remote_payload
 from storage.rpc.errors import CallRefusedError, WrongDeviceError
@@ -400,6 +400,23 @@ async def test_a_device_with_a_cold_index_answers_other_nodes(autojump_clock: Cl
         record = await seen.remote.read(reads.NEWEST, PREFIX)
         assert await seen.remote.inline_payload(record) == b"x"
         assert not seen.local.is_cold
+
+
+async def test_scans_leave_the_event_loop_while_they_are_long(autojump_clock, monkeypatch):
+    async def scan():
+        return await seen.remote.read(reads.RANGE_STATES, bytes(2), b"")
+
+    async with replica_pair() as seen:
+        await seen.put(*seen.made.put("o", b"x"))
+        in_thread = seen.local._index_reads.apart = Mock(wraps=seen.local._index_reads.apart)
+        monkeypatch.setattr(scans, "LONG_S", -1)
+        assert await scan() == await scan()
+        await seen.remote.read(reads.NEWEST, PREFIX)
+        assert in_thread.call_count == 1
+        monkeypatch.setattr(scans, "LONG_S", 1)
+        await trio.sleep(scans.LONG_FOR_S + 1)
+        assert await scan() == await scan()
+        assert in_thread.call_count == 2
 
 
 async def test_the_wait_for_a_payload_names_its_node(autojump_clock, monkeypatch):
