@@ -91,7 +91,7 @@ class RpcServer:
         self._handlers = handlers
         self._settings = settings
         self._tls = tls
-        self._room = trio.CapacityLimiter(CONNECTIONS_MAX)
+        self._streams = 0
         self._served: set[_Served] = set()
 
     @property
@@ -133,14 +133,15 @@ class RpcServer:
             log.warning("cannot accept a connection", reason=str(error))
             await trio.sleep(ACCEPT_BACK_OFF_S)  # a lack of resources, such as EMFILE, is temporary
             return
-        if self._room.available_tokens < 1:
+        if self._streams >= CONNECTIONS_MAX:
             log.warning("a connection was refused", reason=f"{CONNECTIONS_MAX} are open")
             await stream.aclose()
             return
+        self._streams += 1
         nursery.start_soon(self._serve, stream)
 
     async def _serve(self, stream: Stream) -> None:
-        async with self._room:
+        try:  # no checkpoint before the handshake, which closes the stream if it is cancelled
             served = await self._shake_hands(stream)
             if served is None:
                 return
@@ -153,6 +154,8 @@ class RpcServer:
             if reason and reason != CLOSED:
                 node = served.session.hello.node_id
                 log.warning("connection from a node ended", node=node, reason=reason)
+        finally:
+            self._streams -= 1
 
     async def _shake_hands(self, stream: Stream) -> _Served | None:
         """Return the serving side of a connection; None if the connection is closed already."""

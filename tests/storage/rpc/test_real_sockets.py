@@ -7,6 +7,7 @@ import socket
 from collections.abc import Callable
 from contextlib import nullcontext
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 import trio
@@ -24,6 +25,7 @@ from storage.rpc.errors import NotSentError
 from storage.rpc.handshake import ANOTHER_KEY
 from storage.rpc.hello import handshake_key
 from storage.rpc.message import CALL, PING, encode
+from storage.rpc.server import RpcServer
 from storage.rpc.wire import Wire
 from tests.storage.rpc.rpc_pair import identity, pair, short
 
@@ -192,3 +194,21 @@ async def test_tls_alone_is_no_proof(issue, authority) -> None:  # type: ignore[
         async with pair(real_world(), address=free_address(), tls=contexts, ours=stranger) as made:
             with pytest.raises(NotSentError, match=ANOTHER_KEY):
                 await made.peer.call("echo", (), 2.0)
+
+
+async def test_a_server_that_is_cancelled_as_it_accepts_closes_the_connection():
+    world, address, accepted = real_world(), free_address(), []
+    listener = await world.network.listen(address)
+    client = await world.network.connect(address)
+
+    async def accept():
+        accepted.append(await listener.accept())
+        scope.cancel()
+        return accepted[0]
+
+    server = RpcServer(world, identity(), {}, short(), divert=lambda _: trio.sleep_forever())
+    with trio.CancelScope() as scope:
+        await server.serve(Mock(accept=accept, aclose=listener.aclose), trio.Event())
+    with trio.fail_after(5):
+        assert not await client.receive_into(memoryview(bytearray(1)))
+    await client.aclose()
