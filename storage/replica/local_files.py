@@ -41,12 +41,13 @@ async def open_payload(
 class LocalPayload:
     """An open payload file of this node."""
 
-    __slots__ = ("_number", "_reader", "_timer", "_world")
+    __slots__ = ("_cold_block", "_number", "_reader", "_timer", "_world")
 
     def __init__(self, number: int, reader: PayloadReader, world: World, timer: DiskTimer) -> None:
         self._timer = timer
         self._number = number
         self._reader = reader
+        self._cold_block = -1
         self._world = world
 
     async def read_blocks(self, first_block: int, count: int) -> memoryview:
@@ -58,10 +59,14 @@ class LocalPayload:
     async def fetch(self, first_block: int, count: int) -> memoryview:
         """Return unverified blocks: directly if the page cache has them, otherwise by a thread."""
         try:
-            try:
-                return self._reader.fetch(first_block, count, False)
-            except BlockingIOError:
-                pass
+            # Even a non-blocking read starts read-ahead, which can take milliseconds. So after a
+            # miss, a sequential reader stays in threads.
+            if first_block != self._cold_block:
+                try:
+                    return self._reader.fetch(first_block, count, False)
+                except BlockingIOError:
+                    pass
+            self._cold_block = first_block + count
             blocks: memoryview = await self._world.threads.run_apart(
                 self._timer.run, self._reader.fetch, first_block, count
             )

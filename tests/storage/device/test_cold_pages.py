@@ -18,6 +18,7 @@ from storage.replica import page_cache
 from storage.replica.decoding import plain
 from storage.replica.interface import ReplicaFailedError
 from storage.replica.local import LocalReplica
+from storage.replica.local_files import LocalPayload
 from storage.replica.reads import CONTAINER, Read
 
 MAP_BYTES = 64 * 2**20
@@ -123,3 +124,19 @@ async def test_a_read_that_hangs_stops_no_other_and_outlives_its_index(replica, 
     index.close()
     go_on.set()
     assert await trio.to_thread.run_sync(ended.wait, 30)
+
+
+async def test_after_a_miss_a_sequential_reader_stays_out_of_the_event_loop():
+    tried_here = []
+
+    def fetch(first_block, count, wait=True):
+        if not wait:
+            tried_here.append(first_block)
+            if tried_here == [0, 4]:
+                raise BlockingIOError
+
+    timer = Mock(run=lambda function, *arguments: function(*arguments))
+    payload = LocalPayload(0, Mock(fetch=fetch), real_world(), timer)
+    for first_block in (0, 4, 8, 12) * 2:
+        await payload.fetch(first_block, 4)
+    assert tried_here == [0, 4, 0, 4, 8, 12]
