@@ -61,18 +61,31 @@ class LocalPayload:
         try:
             # Even a non-blocking read starts read-ahead, which can take milliseconds. So after a
             # miss, a sequential reader stays in threads.
-            if first_block != self._cold_block:
+            is_cold = first_block == self._cold_block
+            if not is_cold:
                 try:
                     return self._reader.fetch(first_block, count, False)
                 except BlockingIOError:
                     pass
             self._cold_block = first_block + count
             blocks: memoryview = await self._world.threads.run_apart(
-                self._timer.run, self._reader.fetch, first_block, count
+                self._fetch_next if is_cold else self._fetch_timed, first_block, count
             )
             return blocks
         except DiskError as error:
             raise ReplicaFailedError(self._number, str(error)) from error
+
+    def _fetch_next(self, first_block: int, count: int) -> memoryview:
+        """Time only reads that wait, because cache hits would make a slow disk look fast."""
+        try:
+            return self._reader.fetch(first_block, count, False)
+        except BlockingIOError:
+            pass  # the traceback would keep the first buffer
+        return self._fetch_timed(first_block, count)
+
+    def _fetch_timed(self, first_block: int, count: int) -> memoryview:
+        blocks: memoryview = self._timer.run(self._reader.fetch, first_block, count)
+        return blocks
 
     def sums(self, first_block: int, count: int) -> bytes:
         """Return the checksums with which blocks were written."""

@@ -127,10 +127,10 @@ async def test_a_read_that_hangs_stops_no_other_and_outlives_its_index(replica, 
 
 
 async def test_after_a_miss_a_sequential_reader_stays_out_of_the_event_loop():
-    tried_here = []
+    tried_here, loop_thread = [], threading.get_ident()
 
     def fetch(first_block, count, wait=True):
-        if not wait:
+        if threading.get_ident() == loop_thread:
             tried_here.append(first_block)
             if tried_here == [0, 4]:
                 raise BlockingIOError
@@ -140,3 +140,15 @@ async def test_after_a_miss_a_sequential_reader_stays_out_of_the_event_loop():
     for first_block in (0, 4, 8, 12) * 2:
         await payload.fetch(first_block, 4)
     assert tried_here == [0, 4, 0, 4, 8, 12]
+
+
+async def test_blocks_that_were_read_ahead_do_not_count_as_reads_of_the_disk():
+    def fetch(first_block, count, wait=True):
+        if not wait and first_block % 8 == 0:
+            raise BlockingIOError
+
+    timer = Mock()
+    payload = LocalPayload(0, Mock(fetch=fetch), real_world(), timer)
+    for first_block in range(16):
+        await payload.fetch(first_block, 1)
+    assert timer.run.call_count == 2
