@@ -206,6 +206,8 @@ class Ledger:
                 failed,
             )
             found = count_marks(marks, fragments, of_range(ring.shapes, number), away)
+        if failed and found.copies is None:
+            found.take(0, 0)  # it would otherwise look empty, and therefore healthy
         return _Look({} if failed else states, found)
 
 

@@ -6,6 +6,7 @@ import random
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
@@ -29,6 +30,7 @@ from storage.model.tiers import tier_object_of
 from storage.model.timestamp import Timestamp
 from storage.proxy.engine import Attributes, Versioning
 from storage.replica import reads
+from storage.replica.interface import ReplicaFailedError
 from tests.storage.memory_store import BytesBody, MemoryStore, memory_store
 from tests.storage.storage_samples import spoil
 from tests.storage.stored_payloads import flip, lose
@@ -302,3 +304,16 @@ async def test_a_stream_of_writes_in_progress_is_no_shortage(autojump_clock, sta
         nursery.start_soon(write)
         await trio.sleep(LOOK_AGAIN_S / 2)
         assert len((await ledger_of(env).read()).rings[-1].short) == stays_short
+
+
+async def test_a_range_whose_entries_cannot_be_read_is_not_whole(autojump_clock, monkeypatch):
+    async with memory_store(devices=3, replicas=3) as env:
+        container = await made(env)
+        await put(env, container, "a", SMALL)
+        env.devices[1].replica.failed = "late"
+        await put(env, container, "a", LARGE)
+        env.devices[1].replica.failed = None
+        timeout = AsyncMock(side_effect=ReplicaFailedError(0, "no answer in time"))
+        monkeypatch.setattr("storage.ledger.ledger.marks_of", timeout)
+        stock = await ledger_of(env).read()
+        assert (len(stock.rings[-1].short), stock.lost) == (1, 0)
