@@ -111,8 +111,12 @@ static void receive_more(struct client *client)
         ssize_t count = is_body ? recv(client->socket, NULL, client->unread, MSG_TRUNC)
                                 : recv(client->socket, client->response + client->received,
                                        HEAD_BYTES_MAX - 1 - client->received, 0);
-        if (count < 0 && errno == EAGAIN)
+        if (count < 0 && errno == EAGAIN) {
+            /* Otherwise Garage's body would wait 40 ms for the acknowledgement of its head. */
+            if (is_body)
+                setsockopt(client->socket, IPPROTO_TCP, TCP_QUICKACK, &(int){1}, sizeof(int));
             return;
+        }
         if (count <= 0)
             errx(1, "a connection ended within a response");
         if (is_body) {
