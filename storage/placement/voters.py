@@ -157,7 +157,11 @@ class Placement:
         return (self._accounts if is_account else self._containers).newcomers()
 
     def arrivals_of_objects(self, policy: int) -> OfRanges:
-        """Return, for each range, the devices that the change adds, with or without a vote."""
+        """Return, for each range, the devices that the change adds, with or without a vote.
+
+        A device whose predecessor has left is proven, and no longer counts. Another proof would
+        need both other voters of three, so one dead device would block the change for ever.
+        """
         return self._objects[policy].arrivals
 
     def arrivals_of_collections(self, kind: Collections) -> OfRanges:
@@ -347,7 +351,7 @@ class _Voters:
         self.way = Way(max(map(len, newcomers)), max(map(len, leavers)))
         self._copies = _by_range([len(some) for some in ours])
         self._newcomers = _by_range([some[way.joined :] for some in newcomers])
-        self.arrivals = _by_range(newcomers)
+        self.arrivals = _by_range([some[way.left :] for some in newcomers])
         self._coming, self._way, self._ranges = coming, way, None
 
     def copies(self) -> tuple[int, ...]:

@@ -29,6 +29,7 @@ from storage.placement.out_marks import is_out, mark_out, take_back
 from storage.placement.rings import open_rings, write_rings
 from storage.placement.rings_file import Stage
 from storage.proxy.agreement.quorum import majority
+from storage.replicator.shares import voters_to_join
 from tests.storage.fleet.fleet_samples import (
     CLUSTER_ID,
     NOW_HOURS,
@@ -72,6 +73,11 @@ def voters(rings):
     return [
         set(some) for ring in rings.placement().voters_of_all() for some in ring[:: RANGES >> POWER]
     ]
+
+
+def arrivals(rings):
+    tables = rings.placement().arrivals_of_all()
+    return [set(some) for ring in tables for some in ring[:: RANGES >> POWER]]
 
 
 def test_only_the_partitions_of_a_dead_device_move():
@@ -123,17 +129,29 @@ def test_the_mark_keeps_other_notes():
     assert take_back(mark_out(device)) == device
 
 
+def test_no_proof_needs_all_other_voters():
+    """One may be dead, and after the first voter has left, the change cannot be replaced."""
+    history = steps(plan(first_rings(6), out(0, 1), {0, 1}))
+    proofs = [rings.placement() for rings in history if rings.file.stage is Stage.PROVING]
+    assert len(proofs) == 2
+    for placement in proofs:
+        tables = placement.voters_of_objects(0), placement.arrivals_of_objects(0)
+        witnesses = [some for own in placement.joining for some in voters_to_join(own, *tables)]
+        assert min(map(len, witnesses)) == 3
+
+
 def test_every_read_finds_every_write_while_several_voters_change():
     """A write is on a majority at worst, and only PROVING is known to copy it."""
     history = steps(plan(first_rings(6, copies=5), lambda b: (add(b, 6), out(0, 1)(b)), {0, 1}))
     assert history[0].placement().way.joined == 2
-    for partition in zip(*map(voters, history), strict=True):
+    tables = [zip(voters(rings), arrivals(rings), strict=True) for rings in history]
+    for partition in zip(*tables, strict=True):
         writes = set()
-        for rings, now in zip(history, partition, strict=True):
+        for rings, (now, arriving) in zip(history, partition, strict=True):
             quorums = set(map(frozenset, combinations(now, majority(len(now)))))
             assert all(quorum & write for quorum in quorums for write in writes), rings.file.stage
             if rings.file.stage is Stage.PROVING:
-                writes = {write | (now - partition[0]) for write in writes}
+                writes = {write | (now & arriving) for write in writes}
             writes |= quorums
 
 
