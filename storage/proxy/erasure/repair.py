@@ -171,7 +171,7 @@ class Repairs:
         """Ensure that each fragment of a payload is on its device. Safe to repeat.
 
         A missing fragment is restored on its own device, or on a handoff if that device is gone.
-        Copies elsewhere are removed once the fragment is on its own device.
+        Copies elsewhere, also damaged ones, are removed once the fragment is on its own device.
 
         Args:
             record: names the fragments.
@@ -192,9 +192,8 @@ class Repairs:
         targets = _targets(own, known, gone)
         made = await self._make(name, record, fragments, targets)
         for number, device in enumerate(own):
-            holders = _holders(known, number)
-            if device in holders or (number in made and targets[number] == device):
-                for other in holders - {device}:
+            if device in _holders(known, number) or (number in made and targets[number] == device):
+                for other in _copies(known, number) - {device}:
                     ask = DropFragments(name.policy, name.hash, record.payload_id, number)
                     await self._remove_duplicate(other, ask, epoch)
         count = sum(bool(number in made or _holders(known, number)) for number in numbers)
@@ -382,6 +381,11 @@ def _whole(fragments: Iterable[Fragment]) -> list[int]:
 def _holders(known: Mapping[int, list[Fragment]], number: int) -> set[int]:
     """Return the devices that have a fragment undamaged."""
     return {device for device, fragments in known.items() if number in _whole(fragments)}
+
+
+def _copies(known: Mapping[int, list[Fragment]], number: int) -> set[int]:
+    """Return the devices that have an entry for a fragment, damaged or not."""
+    return {device for device, held in known.items() if any(one.number == number for one in held)}
 
 
 def _targets(

@@ -168,6 +168,19 @@ async def test_a_handoff_stands_in_and_gives_back() -> None:
         assert places(store, record) == {n: [one] for n, one in enumerate(store.devices("o"))}
 
 
+async def test_a_damaged_fragment_on_a_handoff_is_removed_once_it_is_rebuilt() -> None:
+    async with coded(devices=9) as store:
+        pull(store, store.devices("o")[5])
+        record = await store.put("o", some_bytes(100_000))
+        [handoff] = places(store, record)[5]
+        store.lose(handoff, record.write_id, 5)
+        await _verify(store, record, handoff, 5)
+        bring_back(store)
+        assert (await Keeper(store).settle()).made == 1
+        replica = store.memory.devices[handoff].replica
+        assert not await replica.read(reads.FRAGMENTS, store.prefix("o"), record.write_id)
+
+
 async def test_a_sweep_waits_before_handoffs_stand_in() -> None:
     async with coded(devices=9) as store:
         record = await store.put("o", some_bytes(100_000))
