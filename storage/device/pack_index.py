@@ -126,6 +126,7 @@ class PackUpdates:
     Attributes:
         has_removed: whether an entry became garbage.
         has_queued: whether a payload was queued.
+        orphaned_bytes: after `finish`, how much the packs grew beyond the added entries.
     """
 
     def __init__(self, batch: Batch) -> None:
@@ -134,11 +135,13 @@ class PackUpdates:
         self._forgotten: set[bytes] = set()
         self.has_removed = False
         self.has_queued = False
+        self.orphaned_bytes = 0
 
     def add(self, name: bytes, place: Place) -> None:
         """Store the place of a payload; an earlier entry of it becomes garbage."""
         self.remove(name)
         self._change(place.pack, place.end, place.entry_bytes)
+        self.orphaned_bytes -= place.entry_bytes
         self._put(NAMES + name, place)
         self._put(_entry_key(place.pack, place.offset), name)
 
@@ -187,6 +190,7 @@ class PackUpdates:
                 self._batch.delete(TABLE, _level_key(pack, old))
                 self._batch.delete(TABLE, _STATES + pack)
                 continue
+            self.orphaned_bytes += new.size_bytes - old.size_bytes
             self._put(_STATES + pack, new)
             if new.level != old.level or not old.size_bytes:
                 self._batch.delete(TABLE, _level_key(pack, old))

@@ -85,6 +85,8 @@ class PackUpkeep:
             if appender.is_active and state != handled:
                 handled = state
                 await self._work()
+            if writer.has_orphans:  # not at once: it may be compaction whose writes fail
+                self._retry_later()
             commits = writer.commits if appender.sizes else -1
             await rest(INTERVAL_S)
 
@@ -109,7 +111,10 @@ class PackUpkeep:
                 if service.groups != groups:
                     await trio.sleep(min(BUSY_PAUSES * spent_s, QUIET_S))
         if self._is_blocked or self._writer.compaction.skipped:
-            self._retry_at = min(self._retry_at, trio.current_time() + RETRY_S)
+            self._retry_later()
+
+    def _retry_later(self) -> None:
+        self._retry_at = min(self._retry_at, trio.current_time() + RETRY_S)
 
     def _step(self, level: int) -> bool:
         """Return whether there was work that could be done. Blocks."""

@@ -288,6 +288,7 @@ class Writer:
         commits: the number of transactions so far.
         removals: the number of batches that left garbage in packs.
         queuings: the number of batches that queued payloads for conversion.
+        has_orphans: whether failed writes have left garbage in packs since `retry_upkeep`.
         revoked_keys: returns the fingerprints of the master keys that new writes must not use.
     """
 
@@ -318,6 +319,7 @@ class Writer:
         self.commits = 0
         self.removals = 0
         self.queuings = 0
+        self.has_orphans = False
         self.revoked_keys: RevokedKeys = tuple
         self.appender = appender or PackAppender(payloads)
         self.compaction = Compaction(index, payloads, self.appender, self.transact, self._make_room)
@@ -418,6 +420,7 @@ class Writer:
         """Measure the free space again, and let compaction try all packs again. Blocks."""
         self._room_bytes()
         self.compaction.skipped.clear()
+        self.has_orphans = False
 
     def _attempt(
         self, groups: Sequence[list[Mutation]], verdicts: dict[int, Outcome], may_replace: bool
@@ -493,6 +496,7 @@ class Writer:
             return
         self.appender.committed()
         self.commits += 1
+        self.has_orphans |= txn.packs.orphaned_bytes > 0
         for file_name, settle in txn.retired.items():
             try:
                 settle(file_name)
@@ -508,6 +512,7 @@ class Writer:
             except DamagedError as error:
                 self.appender.deferred.remove(entry)  # repair finds it missing
                 raise _DeferredFailedError from error
+        self.removals += txn.packs.has_removed  # a fragment was sent twice
 
     def _apply_group(self, txn: Transaction, number: int, group: list[Mutation]) -> list[Outcome]:
         for mutation in group:

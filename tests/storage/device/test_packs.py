@@ -34,7 +34,7 @@ from storage.model.object import RECORD_VERSION, Location, ObjectRecord, State, 
 from storage.model.timestamp import at_milliseconds
 from storage.writer.compaction import QUIET_LEVEL
 from storage.writer.conversion import convert_some, is_converted
-from storage.writer.pack_upkeep import PackUpkeep
+from storage.writer.pack_upkeep import RETRY_S, PackUpkeep
 from storage.writer.service import DiskService
 from storage.writer.writer import Writer
 
@@ -365,6 +365,30 @@ async def test_the_upkeep_starts_with_the_feature_and_leaves_an_idle_disk_alone(
         await trio.sleep(200)
         assert not device.operations
         assert upkeep.status()["is_converted"]
+        nursery.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize("cause", ["failed write", "repeated fragment"])
+async def test_garbage_that_no_deletion_caused_is_compacted(autojump_clock, cause):
+    def fail_syncs(operation, path):
+        if operation == "sync":
+            raise DiskError(operation, path, "I/O error")
+
+    device = Device()
+    assert device.accepts(fragment(0))
+    service = DiskService(device.writer, simulated_world(0))
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(PackUpkeep(device.index, device.writer, service, lambda: True).run)
+        await trio.sleep(10)
+        if cause == "failed write":
+            device.disk.before = fail_syncs
+            assert not device.accepts(put(1))
+            device.disk.before = lambda *_: None
+        else:
+            assert device.accepts(fragment(0))
+        await trio.sleep(RETRY_S + 10)
+        device.check_accounts(1)
+        assert not device.writer.has_orphans
         nursery.cancel_scope.cancel()
 
 
