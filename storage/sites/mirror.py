@@ -25,6 +25,7 @@ from storage.node.site_record import SiteRecord
 from storage.proxy.agreement.key_locks import KeyLocks
 from storage.proxy.system_containers import delete_prefix
 from storage.s3.configuration import Configurations
+from storage.s3.errors import S3Error
 from storage.s3.names import OWNER, BucketNames
 from storage.sites.exports import BucketState, Exports
 from storage.sites.protocol import TIMEOUT_S, SiteReader, State, state_of
@@ -226,9 +227,16 @@ class Mirror:
         for kind in documents.keys() - remote.documents.keys():
             await configurations.delete(container, kind)
         if owner:
-            if await BucketNames(store).is_others(name, account):
-                raise SourceError("another account of this site has a bucket with this name")
-            await BucketNames(store).take(name, account, owner)
+            await self._claim_name(subject, owner)
+
+    async def _claim_name(self, subject: Subject, owner: str) -> None:
+        names = BucketNames(self._store)
+        if await names.is_others(subject.container, subject.account):
+            raise SourceError("another account of this site has a bucket with this name")
+        try:
+            await names.take(subject.container, subject.account, owner)
+        except S3Error as error:  # the claim has changed, perhaps through an earlier attempt
+            raise PostponedError from error
 
     async def _delete_container(self, subject: Subject, deleted: bytes, is_quick: bool) -> None:
         store, account, name = self._store, subject.account, subject.container

@@ -20,6 +20,7 @@ from storage.model.object import NULL_VERSION
 from storage.node.site_record import Checkpoint
 from storage.proxy.agreement.voters import Voters
 from storage.s3.encryption.keyring import Keyring
+from storage.s3.names import BucketNames
 from storage.sites import change_feed, exports
 from storage.sites.coverage import Coverage, coverage
 from storage.sites.credentials import Inherited, read_credentials
@@ -381,3 +382,17 @@ async def test_an_interrupted_copy_does_not_outlive_a_deletion(
         assert await b.keys(10) == await b.versions(10) == []
         with pytest.raises(ApiError, match="NoSuchKey"):
             await b.call("GetObject", "key")
+
+
+async def test_a_conflict_over_a_bucket_name_is_retried(sites, monkeypatch, autojump_clock):
+    a, b = sites
+    write = BucketNames._write
+
+    async def write_after_a_late_attempt(*arguments):
+        monkeypatch.setattr(BucketNames, "_write", write)
+        await write(*arguments)
+        return await write(*arguments)
+
+    monkeypatch.setattr(BucketNames, "_write", write_after_a_late_attempt)
+    await b.follow(a)
+    await assert_equal(a, b)
