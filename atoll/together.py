@@ -22,6 +22,12 @@ async def together() -> AsyncIterator[trio.Nursery]:
         raise first from first.__cause__
 
 
+async def cancel_when(event: trio.Event, scope: trio.CancelScope) -> None:
+    """Cancel a scope once an event is set."""
+    await event.wait()
+    scope.cancel()
+
+
 def first_error(error: BaseException) -> BaseException:
     """Return the first error in nested exception groups."""
     while isinstance(error, BaseExceptionGroup):

@@ -18,6 +18,7 @@ from atoll.node_tls import keep_renewed
 from atoll.roles import RoleContext
 from atoll.status import MEASURES
 from atoll.ticking import rest
+from atoll.together import cancel_when
 from atoll.world.direct import DirectDisk
 from storage.administration.settings import follow_settings
 from storage.auditor.dates import AuditAges
@@ -159,12 +160,7 @@ async def _work(context: RoleContext, changed: trio.Event) -> None:
                 nursery.start_soon(keeper.duties[name].run, work)
             nursery.start_soon(keeper.duties["mover"].run, keeper.reweighting.run)
             for end in (context.stopping, node.local.changed, changed):
-                nursery.start_soon(_cancel_after, end, nursery.cancel_scope)
-
-
-async def _cancel_after(end: trio.Event, scope: trio.CancelScope) -> None:
-    await end.wait()
-    scope.cancel()
+                nursery.start_soon(cancel_when, end, nursery.cancel_scope)
 
 
 class Keeper:

@@ -8,6 +8,7 @@ import trio
 
 from atoll.log import get_logger
 from atoll.ticking import rest
+from atoll.together import cancel_when, together
 from atoll.world import World
 from storage.duties.duty import Duty
 from storage.duties.failures import isolate, set_round_interval
@@ -143,7 +144,8 @@ class ReplicationDuty:
                 await self._forgetting[number].drop_awaited()
             replicator.expect_all()
             self._epochs[number] = epoch
-        pulled = await replicator.run_once()
+        if (pulled := await self._pull(number)) is None:
+            return device.replica.is_filled
         is_new = device.replica.is_filled and stage is Stage.FILLING  # checked again in PROVING
         is_complete = replicator.is_filled_by(pulled, but_for_young=is_new)
         if stage is Stage.PROVING and (pulled.silent | pulled.unfilled) - rings.out:
@@ -166,6 +168,19 @@ class ReplicationDuty:
         await self._world.threads.run(device.folder.set_filled)
         log.info("device filled", device=number)
         return True
+
+    async def _pull(self, number: int) -> ReplicationReport | None:
+        """Run a pass; return None if new rings end it, because the former share may not fit."""
+        follower, replicator = self._node.follower, self._replicators[number]
+        is_filling = follower.rings.file.stage is Stage.FILLING
+        if not (is_filling and number in self._node.placement.joining):
+            return await replicator.run_once()
+        report = None
+        async with together() as nursery:
+            nursery.start_soon(cancel_when, follower.changed, nursery.cancel_scope)
+            report = await replicator.run_once()
+            nursery.cancel_scope.cancel()
+        return report
 
     def _report(self, number: int, pulled: ReplicationReport, returned: ReturnReport) -> None:
         self._count("records_pulled", pulled.records_pulled)

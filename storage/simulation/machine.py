@@ -23,6 +23,7 @@ from atoll.data_folder import DataFolder
 from atoll.errors import RefusedError
 from atoll.roles import RoleContext
 from atoll.supervisor.answer import Answerer
+from atoll.together import cancel_when
 from atoll.world import DiskError, Random
 from atoll.world.interface import T
 from atoll.world.simulated import MemoryDisk, SimulatedClock
@@ -340,7 +341,7 @@ class Machine:
                 if name in DUTIES or (name == "sharder" and has_shards) or is_for_sites:
                     nursery.start_soon(partial(keeper.duties[name].run, work, is_strict=True))
             for end in (context.stopping, node.local.changed):
-                nursery.start_soon(_cancel_after, end, nursery.cancel_scope)
+                nursery.start_soon(cancel_when, end, nursery.cancel_scope)
 
     def _opener(self, process: Process) -> OpenIndex:
         def opener(folder: Path, /, *, map_size_bytes: int, writable: bool, create: bool) -> Index:
@@ -484,8 +485,3 @@ def _status(context: RoleContext) -> dict[str, object]:
         return dict(context.status())
     except ProcessDiedError:
         return {}
-
-
-async def _cancel_after(end: trio.Event, scope: trio.CancelScope) -> None:
-    await end.wait()
-    scope.cancel()

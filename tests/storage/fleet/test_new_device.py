@@ -1,4 +1,4 @@
-"""What the leading keeper does while a new device is being filled."""
+"""What the keepers do while a new device is being filled."""
 
 import pytest
 import trio
@@ -7,6 +7,7 @@ from storage.fleet import devices
 from storage.fleet.reweighting import Reweighting
 from storage.node.running import Running
 from storage.placement.weights import Weight
+from storage.replicator.replicator import Replicator
 from storage.simulation import machine
 from storage.simulation.cluster import Shape
 from storage.simulation.faults import DATA
@@ -26,12 +27,20 @@ async def add_heavy_device(scene):
     async def add(_):
         running = Running(worker.process.world, DATA.root, worker.machine.config, worker.node)
         number, change = devices.add_device(running, devices.Place(weight=1000, zone=9))
+        devices.prepare_device(running, number)
         await change.begin()
         return number
 
     number = await scene.call(add)
     await scene.until(lambda: number in worker.node.follower.rings.devices)
     return number
+
+
+async def lower_weight(scene, number):
+    node, weight = scene.worker.node, scene.rings.intended[0].weight
+    duty = Reweighting(scene.worker.process.world, node, node.features.ask, 0)
+    await scene.call(lambda _: duty._start(scene.rings, {number: Weight(weight)}, {}))
+    await scene.until(lambda: scene.rings.intended[number].weight == weight)
 
 
 def test_a_former_leader_does_not_report_what_it_waited_for():
@@ -53,10 +62,28 @@ def test_a_new_device_gets_a_lower_weight_without_a_scan_of_sizes(monkeypatch):
     monkeypatch.setattr(devices, "_sizes_on", lambda *_: trio.sleep_forever())
 
     async def story(scene):
-        number, node = await add_heavy_device(scene), scene.worker.node
-        weight = scene.rings.intended[0].weight
-        duty = Reweighting(scene.worker.process.world, node, node.features.ask, 0)
-        await scene.call(lambda _: duty._start(scene.rings, {number: Weight(weight)}, {}))
-        await scene.until(lambda: scene.rings.intended[number].weight == weight)
+        await lower_weight(scene, await add_heavy_device(scene))
+
+    play(Shape(3, 1, 3, 1), story)
+
+
+def test_a_new_device_stops_copying_the_share_of_a_superseded_change(monkeypatch):
+    monkeypatch.setattr(machine, "DUTIES", ("replicator",))
+    run_once, epochs = Replicator.run_once, []
+
+    async def fill_endlessly(self):
+        if self._local.number not in self._placement.joining:
+            return await run_once(self)
+        epochs.append(self._epochs.current)
+        return await trio.sleep_forever()
+
+    monkeypatch.setattr(Replicator, "run_once", fill_endlessly)
+
+    async def story(scene):
+        number = await add_heavy_device(scene)
+        scene.worker.machine.plan()
+        await scene.until(lambda: epochs, 20)
+        await lower_weight(scene, number)
+        await scene.until(lambda: scene.rings.file.epoch in epochs, 5)
 
     play(Shape(3, 1, 3, 1), story)
