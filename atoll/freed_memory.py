@@ -16,12 +16,21 @@ BUFFER_BYTES_MAX: Final = 8 * 1024 * 1024
 
 _TRIM_THRESHOLD: Final = -1
 _MMAP_THRESHOLD: Final = -3
+_ARENA_MAX: Final = -8
 
 
 def keep_freed_memory() -> bool:
     """Set the limits above (mallopt(3)); return False if the C library has no such limits."""
+    return _set_options({_TRIM_THRESHOLD: KEPT_BYTES_MAX, _MMAP_THRESHOLD: BUFFER_BYTES_MAX})
+
+
+def share_one_heap() -> None:
+    """Give new threads no heaps of their own, each of which would keep up to `KEPT_BYTES_MAX`."""
+    _set_options({_ARENA_MAX: 1})
+
+
+def _set_options(options: dict[int, int]) -> bool:
     set_option = getattr(ctypes.CDLL(None), "mallopt", None)
     if set_option is None:
         return False  # musl
-    options = {_TRIM_THRESHOLD: KEPT_BYTES_MAX, _MMAP_THRESHOLD: BUFFER_BYTES_MAX}
-    return all(set_option(option, size_bytes) for option, size_bytes in options.items())
+    return all(set_option(option, value) for option, value in options.items())

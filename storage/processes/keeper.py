@@ -12,6 +12,7 @@ import trio
 
 from atoll.config import DeviceSettings
 from atoll.data_folder import DataFolder
+from atoll.freed_memory import share_one_heap
 from atoll.linux import schedule_as_batch
 from atoll.log import get_logger
 from atoll.node_tls import keep_renewed
@@ -111,6 +112,7 @@ async def main(context: RoleContext) -> None:
     if nice := context.config[StorageSettings].keeper_nice:
         os.nice(nice)
         schedule_as_batch()
+    share_one_heap()
     changed = trio.Event()
 
     async def read_again() -> None:

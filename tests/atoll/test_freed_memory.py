@@ -23,9 +23,9 @@ print(resource.getrusage(resource.RUSAGE_SELF).ru_minflt - before)
 """
 
 
-def new_pages(choice: str) -> int:
+def new_pages(choice: str, program: str = PROGRAM) -> int:
     """Return how many pages a process gets for buffers such as it had before."""
-    command = [sys.executable, "-c", PROGRAM, choice]
+    command = [sys.executable, "-c", program, choice]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     if "no mallopt" in done.stderr:
         pytest.skip("this C library always returns them")
@@ -35,3 +35,29 @@ def new_pages(choice: str) -> int:
 @pytest.mark.process
 def test_buffers_are_used_again() -> None:
     assert new_pages("keep") < new_pages("return") / 10
+
+
+THREADS = """
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from atoll.freed_memory import keep_freed_memory, share_one_heap
+
+if not keep_freed_memory():
+    sys.exit("no mallopt")
+if sys.argv[1] == "share":
+    share_one_heap()
+
+def resident_pages():
+    return int(Path("/proc/self/statm").read_text().split()[1])
+
+before, threads = resident_pages(), [ThreadPoolExecutor(1) for _ in range(6)]
+for thread in threads:
+    thread.submit(lambda: len(b"x" * (4 << 20))).result()
+print(resident_pages() - before)
+"""
+
+
+@pytest.mark.process
+def test_threads_reuse_each_others_buffers() -> None:
+    assert new_pages("share", THREADS) < new_pages("separate", THREADS) / 2
