@@ -29,9 +29,10 @@ from storage.model.fragments import (
     file_name,
     piece_size_bytes,
 )
-from storage.model.mutation import DropFragments
+from storage.model.mutation import DropFragments, Status
 from storage.model.object import FRAGMENTS, Location, ObjectRecord, Where, describe_payload
 from storage.model.policies import Policy
+from storage.proxy.agreement.capacity import NEW_DATA
 from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.name import Name
 from storage.proxy.erasure.codec import add_parity, split
@@ -109,6 +110,7 @@ class Striping:
 
     async def _create(self, number: int) -> Upload:
         name = file_name(self._write_id, number)
+        await self._avoid_full_devices(number)
 
         async def create(device: Replica) -> Upload:
             with trio.move_on_after(STAND_IN_S):
@@ -116,6 +118,17 @@ class Striping:
             raise ReplicaFailedError(device.number, "is silent")
 
         return await self._with_handoffs(number, create)
+
+    async def _avoid_full_devices(self, number: int) -> None:
+        """Choose a device with space if every fragment is needed: a stream cannot move later."""
+        voters = self._context.voters
+        if self._policy.acknowledged_min == len(self._devices) < len(voters.replicas):
+            with trio.move_on_after(STAND_IN_S):
+                while True:
+                    device = self._devices[number].number
+                    votes = await voters.write({device: [NEW_DATA]}, [device])
+                    if votes.refusal is not Status.FULL or not self._replace(number):
+                        break
 
     async def _send(self, segments: int) -> None:
         chunks, pieces = self._split(segments * self._segment_bytes)

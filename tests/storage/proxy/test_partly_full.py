@@ -127,3 +127,14 @@ async def test_one_voter_is_full_and_one_is_down(bucket):
             await bucket.put(b"newer")
         assert (await bucket.state())[1] == b"new"
         await bucket.store.delete_object(bucket.container, "o")
+
+
+@pytest.mark.parametrize("size_bytes", [100_000, 1_500_000], ids=["whole", "streamed"])
+async def test_a_handoff_replaces_a_full_device_if_every_fragment_is_needed(size_bytes):
+    async with memory_store(devices=4, replicas=3, policies=("ec:2+1",)) as memory:
+        await memory.store.create_container("a", "c", {})
+        bucket = Bucket(memory, await memory.store.container("a", "c"))
+        bucket.fill(1)
+        bucket.voters[0].replica._reserve_bytes = 2**62
+        await bucket.put(bytes(size_bytes))
+        assert (await bucket.state())[1] == bytes(size_bytes)
