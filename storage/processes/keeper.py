@@ -334,11 +334,13 @@ class Keeper:
 
         async def once() -> None:
             with self.duties["expirer"].round():
-                report = await settle_due(self._world, self._node.store, replicas, positions)
+                report = await settle_due(
+                    self._world, self._node.store, replicas, positions, self._node.epochs
+                )
             self._count("expired", report.expired)
             self._count("reclaimed", report.reclaimed)
 
-        await self._every(self._settings.keeper_interval_s, once)
+        await self._every(self._settings.keeper_interval_s, once, is_long=True)
 
     async def reap(self) -> None:
         """The reaper: delete what deleted accounts left."""

@@ -18,6 +18,7 @@ from storage.model.mutation import ClearDue
 from storage.model.object import POLICY_SIZE_BYTES, PREFIX_SIZE_BYTES
 from storage.model.tiers import TierObject
 from storage.model.timestamp import Timestamp
+from storage.placement.epochs import Epochs
 from storage.proxy.multipart.part_reclaim import PartReclaimer
 from storage.proxy.store import Store
 from storage.replica import reads
@@ -49,6 +50,7 @@ async def settle_due(
     store: Store,
     replicas: Sequence[LocalReplica],
     positions: dict[int, bytes] | None = None,
+    epochs: Epochs | None = None,
 ) -> DueReport:
     """Settle a page of due entries of each device. On cancel: unsettled entries remain.
 
@@ -58,7 +60,9 @@ async def settle_due(
         replicas: the devices of this node.
         positions: where each device's next page starts; updated, so that entries which keep failing
             do not hide later ones.
+        epochs: registers each entry, so that a ring change does not wait for whole pages.
     """
+    epochs = epochs or Epochs()
     positions = {} if positions is None else positions
     report = DueReport()
     now_s = int(wall_s(world.clock))
@@ -73,7 +77,7 @@ async def settle_due(
         settled = []
         for due in entries:
             is_settled = False
-            with isolate(_describe(due)):
+            with isolate(_describe(due)), epochs.request():
                 is_settled = await _settle(due, store, replica, report)
             if is_settled:
                 settled.append(ClearDue(due.key))

@@ -7,11 +7,12 @@ from storage.fleet import devices
 from storage.fleet.reweighting import Reweighting
 from storage.node.running import Running
 from storage.placement.weights import Weight
+from storage.reaper import due
 from storage.replicator.replicator import Replicator
 from storage.simulation import machine
 from storage.simulation.cluster import Shape
 from storage.simulation.faults import DATA
-from tests.storage.fleet.test_healer import play
+from tests.storage.fleet.test_healer import NAMES, play
 
 pytestmark = pytest.mark.slow
 
@@ -85,5 +86,27 @@ def test_a_new_device_stops_copying_the_share_of_a_superseded_change(monkeypatch
         await scene.until(lambda: epochs, 20)
         await lower_weight(scene, number)
         await scene.until(lambda: scene.rings.file.epoch in epochs, 5)
+
+    play(Shape(3, 1, 3, 1), story)
+
+
+def test_a_change_does_not_wait_for_a_whole_round_of_the_expirer(monkeypatch):
+    monkeypatch.setattr(machine, "DUTIES", ("expirer",))
+    monkeypatch.setattr(due, "wall_s", lambda _: 2**32 - 1)
+    monkeypatch.setattr(due, "_settle", lambda *_: trio.sleep(1))
+
+    async def delete_all(store):
+        container = await store.container("a", "c0")
+        for name in NAMES:
+            await store.delete_object(container, name)
+
+    async def story(scene):
+        def epochs():
+            return {status.get("rings") for status in scene.worker.machine.statuses().values()}
+
+        await scene.call(delete_all)
+        await trio.sleep(3)
+        await add_heavy_device(scene)
+        await scene.until(lambda: 0 not in epochs(), 3)
 
     play(Shape(3, 1, 3, 1), story)
