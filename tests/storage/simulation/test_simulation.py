@@ -60,7 +60,7 @@ def test_every_promise_is_kept(seed: int) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", [11, 17])
+@pytest.mark.parametrize("seed", [17, 38])
 @pytest.mark.sample(seed=[17])
 def test_nodes_split_and_merge_shards_under_faults(seed: int) -> None:
     before = branches()
