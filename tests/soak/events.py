@@ -8,11 +8,12 @@ from pathlib import Path
 
 from benchmarks.disks import loop_devices
 from storage.placement.rings_file import Stage
+from storage.placement.weights import FIRST_WEIGHT
 from tests.cloud.volume_commands import ask
 from tests.model_checker import faults
 from tests.model_checker.client import retry
 from tests.model_checker.cluster import Node
-from tests.model_checker.model import Unavailable
+from tests.model_checker.model import Unavailable, expect
 from tests.model_checker.run import report
 from tests.model_checker.test_sites import follow
 from tests.soak import health
@@ -90,6 +91,8 @@ def add_node(soak: Soak) -> None:
         _wait_for_rings(soak)
         soak.cluster.join(command(soak.survivor, "cluster", "token").split()[-1])
         _wait_for_rings(soak)
+        _, device = max(soak.cluster.rings().intended.items())
+        expect("the new device's weight, which drops if it fills up", device.weight, FIRST_WEIGHT)
         soak.extend_ballast()
 
 
