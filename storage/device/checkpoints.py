@@ -28,7 +28,7 @@ from typing import Any, Final
 from atoll.world import DiskError, DiskFullError, World
 from storage.device.journal import Change, Journal, Record
 from storage.device.recovery import DATA_FILE, JOURNAL_FILE, read_anchor
-from storage.model.index import IndexFailedError, IndexFullError
+from storage.model.index import IndexFailedError, IndexFullError, IndexInDoubtError
 
 COMMITS_MAX: Final = 128
 CHANGES_MAX: Final = 8192
@@ -114,7 +114,7 @@ class Checkpoints:
         """Make a checkpoint, unless nothing was committed since the last one.
 
         Raises:
-            IndexFailedError: the disk failed, now or earlier; a second sync might succeed falsely.
+            IndexInDoubtError: the disk failed, now or earlier; a second sync may succeed falsely.
         """
         if self._failure is None and self._journal is not None and self._held is not None:
             try:
@@ -128,7 +128,7 @@ class Checkpoints:
                 self._held.abort()
                 self._held = None
         if self._failure is not None:
-            raise IndexFailedError(str(self._failure)) from self._failure
+            raise IndexInDoubtError(str(self._failure)) from self._failure
 
     def close(self) -> None:
         """Make a last checkpoint if the disk allows it; otherwise the journal stays."""

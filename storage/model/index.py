@@ -51,6 +51,10 @@ class IndexCorruptedError(IndexFailedError):
     """The structure of the index itself is damaged; a retry cannot help."""
 
 
+class IndexInDoubtError(IndexFailedError):
+    """A commit may take effect although it failed, so its writes must not be refused."""
+
+
 class IndexFullError(Exception):
     """The map, or the disk that holds it, has no room for this batch; none of it was written."""
 

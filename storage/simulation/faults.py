@@ -18,7 +18,7 @@ from atoll.world import DiskError, DiskFullError, Random
 from storage.data_folder import StorageFolder
 from storage.device.index_home import LINK_SUFFIX
 from storage.device.journal import Change
-from storage.model.index import IndexFailedError, IndexFullError
+from storage.model.index import IndexFailedError, IndexFullError, IndexInDoubtError
 from storage.simulation.process import Process, ProcessDiedError
 
 DEVICE_KINDS = (
@@ -209,7 +209,7 @@ class FaultInjector:
         if self.strikes(process.device, "disk process dies at a step", 0.2):
             self._kill(process)
         if self.strikes(process.device, "commit fails", 0.2):
-            raise IndexFailedError("injected")
+            raise (IndexFailedError if step == "commit" else IndexInDoubtError)("injected")
         if step == "commit" and self.strikes(device, "disk is full", 0.5):
             raise IndexFullError("injected")
 

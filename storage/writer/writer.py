@@ -33,7 +33,13 @@ from storage.model.attachments import image_of
 from storage.model.container import read_container
 from storage.model.due import DueKind
 from storage.model.fragments import Fragment
-from storage.model.index import Index, IndexCorruptedError, IndexFailedError, IndexFullError
+from storage.model.index import (
+    Index,
+    IndexCorruptedError,
+    IndexFailedError,
+    IndexFullError,
+    IndexInDoubtError,
+)
 from storage.model.master_keys import RevokedKeys, uses_revoked_key
 from storage.model.mutation import (
     ACCEPTED,
@@ -550,8 +556,8 @@ class Writer:
 
         LMDB has aborted the transaction, and the next one writes all of its pages again.
         """
-        is_corrupted = isinstance(error, IndexCorruptedError)
-        return not is_corrupted and self._room_bytes() < SHORT_WRITE_ROOM_BYTES
+        is_fatal = isinstance(error, (IndexCorruptedError, IndexInDoubtError))
+        return not is_fatal and self._room_bytes() < SHORT_WRITE_ROOM_BYTES
 
     def _release_reserve(self) -> bool:
         """Delete the reserve file to free its space; return whether there was one."""

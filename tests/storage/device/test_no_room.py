@@ -5,7 +5,9 @@ from pathlib import Path
 
 import pytest
 
+from atoll.world import DiskError
 from atoll.world.simulated import MemoryDisk
+from storage.device.journal import Journal
 from storage.device.lmdb_index import KEPT_PART, LmdbIndex
 from storage.device.memory_index import MemoryIndex
 from storage.device.payload import PayloadFolder
@@ -77,3 +79,20 @@ def test_a_commit_that_was_cut_short_found_the_disk_full(
     else:
         with pytest.raises(expected):
             writer.apply([[Samples().account()]])
+
+
+def test_a_write_that_recovery_may_replay_is_not_refused(tmp_path, monkeypatch):
+    append = Journal.append
+
+    def fail(*_):
+        raise DiskError("sync", tmp_path, "I/O error")
+
+    index = LmdbIndex(tmp_path, map_size_bytes=MAP_SIZE_BYTES, writable=True, create=True)
+    payloads = PayloadFolder(MemoryDisk(SHORT_WRITE_ROOM_BYTES - 1), Path("/d0"))
+    writer = Writer(index, payloads, reclaim_age_s=3600, reserve_bytes=0)
+    monkeypatch.setattr(Journal, "append", lambda *arguments: fail(append(*arguments)))
+    monkeypatch.setattr(Journal, "clear", fail)
+    monkeypatch.setattr(Journal, "doubt", fail)
+    with pytest.raises(IndexFailedError):
+        writer.apply([[Samples().account()]])
+    index.close()
