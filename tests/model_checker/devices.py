@@ -2,15 +2,14 @@
 
 from functools import partial
 
-from tests.cloud.running_cloud import RunningCloud
 from tests.model_checker.client import DEADLINE_S, retry
 from tests.model_checker.cluster import Cluster
 from tests.model_checker.model import Unavailable, expect
 
 
 def check(cluster: Cluster) -> None:
-    retry(partial(check_packs, cluster))
-    retry(partial(check_fsck, cluster.site))
+    for condition in (check_packs, check_fsck):
+        retry(partial(condition, cluster))
 
 
 def disk_statuses(cluster: Cluster) -> list[dict]:
@@ -30,10 +29,10 @@ def check_packs(cluster: Cluster) -> None:
         raise Unavailable("no pack was compacted")
 
 
-def check_fsck(cloud: RunningCloud) -> None:
+def check_fsck(cluster: Cluster) -> None:
     """Every copy is there, and none was ever damaged: repair would hide that from clients."""
-    result = cloud.atoll("fsck", patience_s=DEADLINE_S)
-    expect("quarantined", list(cloud.folder.root.rglob("quarantine/*")), [])
+    result = cluster.site.atoll("fsck", patience_s=DEADLINE_S)
+    expect("quarantined", list(cluster.site.folder.root.rglob("quarantine/*")), [])
     if result.returncode == 1:
         raise Unavailable(result.stdout)
     expect(f"fsck: {result.stdout} {result.stderr}", result.returncode, 0)

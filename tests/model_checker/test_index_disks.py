@@ -114,5 +114,5 @@ def test_indexes_are_compacted_set_back_and_lost(tmp_path_factory):
             yield from (partial(lose, ssds[1]), partial(replace, ssds[1]))
 
         run.check(faults())
-        retry(partial(devices.check_fsck, cluster.site))
+        retry(partial(devices.check_fsck, cluster))
         assert len(list(traps.iterdir())) == len(TRAPS) * len(cluster.nodes)

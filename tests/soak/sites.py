@@ -6,6 +6,7 @@ import subprocess
 from pathlib import Path
 
 from atoll.config import DeviceSettings
+from atoll.supervisor.nodes import NodeAddresses, read_nodes, write_nodes
 from benchmarks.load import free_port
 from storage.data_folder import StorageFolder
 from storage.device.space import FREE_RATIO_MIN, floor_bytes
@@ -81,6 +82,9 @@ class Primary(Cluster):
         self.callback(node.end)
         self.nodes.append(node)
         self.start_nodes()
+        path = self.site.folder.nodes  # fsck reads the disks of the nodes that it lists
+        addresses = NodeAddresses(listen=listen, rpc=address)
+        write_nodes(self._world.disk, path, [*read_nodes(path), addresses])
 
     def mount(self, device: int, folder: Path) -> None:
         disk = FaultyDisk(self._folder / f"disk-{device}", folder)

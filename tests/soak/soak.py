@@ -154,8 +154,7 @@ class Soak:
             self._ballast.check(self._client)
             for guest in self.guests:
                 guest.check()
-            for node in self.cluster.nodes:
-                retry(partial(devices.check_fsck, node))
+            retry(partial(devices.check_fsck, self.cluster))
             self._verify_standby()
             self._check_coverage()
             prune_unreferenced(self._client, self._run.buckets)
