@@ -24,7 +24,7 @@ from atoll.config import Config, LogSettings, MetricsSettings, ProcessSettings, 
 from atoll.control.location import settle
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError, RefusedError, explain
-from atoll.freed_memory import keep_freed_memory
+from atoll.freed_memory import cpu_time_s, keep_freed_memory, release_freed_memory
 from atoll.large_pages import use_large_pages
 from atoll.metrics import Publisher
 from atoll.metrics.table import PROCESS_COLLECTED, PROCESS_CPU, PROCESS_MEMORY
@@ -166,6 +166,7 @@ class RoleProcess:
             nursery.start_soon(self._obey_signals)
             nursery.start_soon(self._report, channel)
             nursery.start_soon(self._publish)
+            nursery.start_soon(release_freed_memory)
             await self._enter.wait()
             if not self._context.stopping.is_set():
                 try:
@@ -275,8 +276,7 @@ class RoleProcess:
             log.error("cannot allocate the metrics file; this process publishes no metrics", error)
             return
         while True:
-            usage = resource.getrusage(resource.RUSAGE_SELF)
-            cpu[context.name,] = usage.ru_utime + usage.ru_stime
+            cpu[context.name,] = cpu_time_s()
             collected[context.name,] = sum(one["collected"] for one in gc.get_stats())
             try:
                 memory[context.name,] = _resident_bytes()

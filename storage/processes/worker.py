@@ -20,6 +20,7 @@ from atoll.config import (
 from atoll.control.addresses import DASHBOARD, local_services
 from atoll.control.location import has_home
 from atoll.data_folder import DataFolder
+from atoll.freed_memory import share_one_heap
 from atoll.hosting import host
 from atoll.http import Message, Receive, Scope, Send
 from atoll.http.admission import Admission
@@ -88,6 +89,7 @@ async def main(context: RoleContext) -> None:
     world, config = context.world, context.config
     server = config[ServerSettings]
     front_sockets, node_listeners = context.sockets[:1], map(SocketListener, context.sockets[1:])
+    share_one_heap()
     await fail_deadly(context)
     if config[ProcessSettings].large_pages:
         extend_heap()

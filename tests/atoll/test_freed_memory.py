@@ -61,3 +61,30 @@ print(resident_pages() - before)
 @pytest.mark.process
 def test_threads_reuse_each_others_buffers() -> None:
     assert new_pages("share", THREADS) < new_pages("separate", THREADS) / 2
+
+
+BURST = """
+import sys, trio, trio.testing
+from pathlib import Path
+from atoll.freed_memory import RELEASE_INTERVAL_S, keep_freed_memory, release_freed_memory
+
+if not keep_freed_memory():
+    sys.exit("no mallopt")
+
+def resident_pages():
+    return int(Path("/proc/self/statm").read_text().split()[1])
+
+async def main():
+    before = resident_pages()
+    survivors = [b"x" * (1 << 20) for _ in range(60)][19::20]
+    with trio.move_on_after(RELEASE_INTERVAL_S + 1):
+        await release_freed_memory(lambda: float(sys.argv[1]) * trio.current_time())
+    print(resident_pages() - before)
+
+trio.run(main, clock=trio.testing.MockClock(autojump_threshold=0))
+"""
+
+
+@pytest.mark.process
+def test_only_a_busy_process_keeps_the_memory_of_a_burst() -> None:
+    assert new_pages("0.1", BURST) < new_pages("0.9", BURST) / 10
