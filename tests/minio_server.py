@@ -11,10 +11,12 @@ from typing import Any
 
 import boto3
 import pytest
+import requests
 from botocore.config import Config
 
 from benchmarks.load import HOST
 from benchmarks.peers.stores import run_minio
+from tests.cloud.running_cloud import wait_for
 
 PREFIX = Path(__file__).parents[1] / "build" / "minio"
 
@@ -54,4 +56,6 @@ def minio_server(folder: Path) -> Iterator[Minio]:
     folder.mkdir()
     kms = {"MINIO_KMS_SECRET_KEY": f"key:{b64encode(os.urandom(32)).decode()}"}
     with run_minio(folder, PREFIX, kms) as root:
-        yield Minio(f"http://{HOST}:{root.port}", root.access_key, root.secret, folder)
+        url = f"http://{HOST}:{root.port}"
+        wait_for(lambda: requests.get(f"{url}/minio/health/cluster", timeout=60).ok)
+        yield Minio(url, root.access_key, root.secret, folder)

@@ -161,7 +161,8 @@ def test_alerts_of_services(tmp_path, request):
         fail_device(cloud, 1)
         fail_device(cloud, 2)
         prometheus.wait_until_firing("AtollServiceErrors", provoke=upload)
-        cloud.do("DELETE", f"projects/{project['id']}", kind="identity")
+        with pytest.raises(HTTPError, match="503"):  # in effect, but not in the store
+            cloud.do("DELETE", f"projects/{project['id']}", kind="identity")
         prometheus.wait_until_firing("AtollAgentDown", "AtollDutyFailing", "AtollSagaStuck")
 
 

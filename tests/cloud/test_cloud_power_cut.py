@@ -56,4 +56,5 @@ def test_what_was_answered_survives(cloud, tmp_path, feature):
         assert [path for path, body in bodies.items() if client.get(path).body != body] == []
         assert {f"/c/{row['name']}" for row in client.listing("/c")} == bodies.keys()
         qemu_io(uri, "read -P 5 0 24M", "read -P 6 24M 4k")
-        assert len(os.listdir(cloud.folder.root / "devices/d0/payload")) == 256
+        folders = os.listdir(cloud.folder.root / "devices/d0/payload")
+        assert set(folders) == {"packs", *(f"{number:02x}" for number in range(256))}

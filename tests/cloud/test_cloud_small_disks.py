@@ -131,9 +131,12 @@ def test_one_device_is_full_and_one_is_down(cloud, tmp_path):
     (cloud.storage.device(2) / "failed").write_text("injected")
     wait_for(lambda: "device_down" in checks(cloud))
     fill(cloud.storage.device(1), 6 * MIB)
+    refused(s3.put_object, Bucket="plain", Key="0", Body=bytes(300_000))
+    # The first inline write cannot be undone without a majority, so the full device completes it.
+    s3.put_object(Bucket="plain", Key="0", Body=b"first")
     for size_bytes in (300_000, 10, 2 * MIB):
         refused(s3.put_object, Bucket="plain", Key="0", Body=bytes(size_bytes))
-    assert s3.get_object(Bucket="plain", Key="0")["Body"].read() == bytes(10)
+    assert s3.get_object(Bucket="plain", Key="0")["Body"].read() == b"first"
     s3.delete_object(Bucket="plain", Key="0")
 
 

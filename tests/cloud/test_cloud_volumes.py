@@ -291,7 +291,7 @@ def test_volumes_are_covered_by_what_covers_objects(cloud: RunningCloud) -> None
     qemu_io(uri, "write -P 1 0 8M")
     ask(cloud, lambda it: it.flatten("disk"))
     wait_for(lambda: not list(devices.glob("*/open/*")), 120)
-    for path in sorted(devices.glob("*/payload/*/*"))[:2]:
+    for path in sorted(devices.glob("*/payload/??/*"))[:2]:
         with path.open("r+b") as file:
             file.seek(MIB)
             file.write(b"rot")
@@ -299,7 +299,7 @@ def test_volumes_are_covered_by_what_covers_objects(cloud: RunningCloud) -> None
     wait_for(lambda: cloud.atoll("fsck").returncode == 0, 300)
     moved = cloud.atoll("volume", "policy", "cold", patience_s=600)
     assert moved.returncode == 0, moved.stderr
-    assert sum(path.stat().st_size for path in devices.glob("*/payload/*/*")) < 13 * MIB
+    assert sum(path.stat().st_size for path in devices.glob("*/payload/??/*")) < 13 * MIB
     qemu_io(uri, "write -P 2 8M 1M")
     cloud.kill("nbd")
     ask(cloud, lambda it: it.get("disk"))
