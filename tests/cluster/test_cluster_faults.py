@@ -18,6 +18,7 @@ HARMING_PROCESSES = ("hangs", "index cut short")
 LASTING = ("errors", "read only", "gone", "index cut short")
 EXPECTED = (
     "storage.model.index.IndexFailedError",
+    "storage.model.index.IndexInDoubtError",
     "atoll.world.interface.DiskError",
     "atoll.world.interface.UnreadableError",
 )

@@ -101,5 +101,6 @@ class Monitor:
 
     def _is_injected(self, exception: str) -> bool:
         """The disk process ends with the error of its disk."""
-        pattern = rf"(DiskError|IndexFailedError): .*({re.escape(self.pulled)}|Input/output error)"
+        errors = "DiskError|IndexFailedError|IndexInDoubtError"
+        pattern = rf"({errors}): .*({re.escape(self.pulled)}|Input/output error)"
         return bool(self.pulled and re.search(pattern, exception.rstrip("+- \n").split("\n")[-1]))
