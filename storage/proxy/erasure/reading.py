@@ -28,6 +28,7 @@ from storage.proxy.agreement.name import Name
 from storage.proxy.agreement.quorum import majority
 from storage.proxy.agreement.voters import Voters
 from storage.proxy.erasure.codec import code
+from storage.proxy.payloads.resumption import Resumption
 from storage.replica import reads
 from storage.replica.interface import ReplicaFailedError, StoredPayload
 from storage.replica.latencies import NO_DEVICE, TimedRequest
@@ -183,6 +184,13 @@ class FragmentReader:
         self._begin_segment()
         await self._complete(segment, Window(0, self.layout.piece_bytes_of(segment)), have, numbers)
         return [have[number] for number in numbers]
+
+    def retry_lost(self) -> None:
+        """Let the next read request the lost fragments again, whose devices may be back."""
+        for number in self._lost:
+            self._candidates[number] = sorted(self._asked[number])
+        self._lost.clear()
+        self._has_searched = False
 
     def close(self) -> None:
         """Close all that is open."""
@@ -386,13 +394,21 @@ class FragmentedPayload:
         while start < stop:
             segment, skip = divmod(start, size)
             length = min(stop - start, size - skip)
-            try:
-                pieces = await self._reader.read(segment, skip, skip + length)
-            except TooFewFragmentsError as error:
-                raise await self._explain() from error
+            pieces = await self._read_segment(segment, skip, skip + length)
             while pieces:
                 yield pieces.pop(0)  # frees its buffer for the next segment
             start += length
+
+    async def _read_segment(self, segment: int, start: int, stop: int) -> list[memoryview]:
+        resumption = Resumption()
+        while True:
+            try:
+                return await self._reader.read(segment, start, stop)
+            except TooFewFragmentsError as cause:
+                error = await self._explain()
+                if not (isinstance(error, UnavailableError) and await resumption.wait_to_retry()):
+                    raise error from cause
+            self._reader.retry_lost()
 
 
 class OpenFragmented:

@@ -12,9 +12,10 @@ from storage.model.object import ObjectRecord, Where, is_same_payload, object_pr
 from storage.proxy.agreement.quorum import majority
 from storage.proxy.agreement.voters import Voters
 from storage.proxy.payloads.copying import set_aside
+from storage.proxy.payloads.resumption import Resumption
 from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError, StoredPayload
-from storage.replica.latencies import DeviceLatencies, TimedRequest
+from storage.replica.latencies import TimedRequest
 
 PIECE_BLOCKS = 8
 _TAKEN_OVER = Branch("payload: another replica took over while it was read")
@@ -81,6 +82,7 @@ class FilePayload:
         self._stored = search.fastest_open(self._stored)
         search.hedges = int(self._is_streaming)  # a hedge would waste what was read ahead
         self._is_streaming = True
+        resumption = Resumption()
         while True:
             error: Exception | None = None
             try:
@@ -88,7 +90,8 @@ class FilePayload:
                     return await self._stored.read_blocks(block, count)
             except (PayloadDamagedError, ReplicaFailedError, FileNotFoundError) as failure:
                 error = failure
-            found = await search.after(error, block)
+            await search.leave(error, block)
+            found = await search.resume(resumption)
             if isinstance(found, InlinePayload):
                 raise PayloadLostError("replicas differ in kind") from error
             self._stored = found
@@ -114,20 +117,21 @@ class _Search:
         policy: int,
         name_hash: bytes,
         replicas: list[Replica],
-        latencies: DeviceLatencies,
+        voters: Voters,
     ) -> None:
         self._record = record
         self._policy = policy
         self._name_hash = name_hash
         self._rest = replicas
-        self._latencies = latencies
+        self._voters = voters
+        self._latencies = voters.latencies.payloads
         self._opened: dict[int, StoredPayload] = {}
         self._replica = replicas[0]
         self.hedges = 0
         self._quorum = majority(len(replicas))
         self._without_record = 0
         self._was_replaced = False
-        self._has_failed = False
+        self._failed: list[Replica] = []
         self._own = record if len(replicas) == 1 else None  # then it is that replica's own
 
     async def next_good(self) -> InlinePayload | StoredPayload:
@@ -143,14 +147,14 @@ class _Search:
             try:
                 found = self._opened.get(self._replica.number) or await self._open_in_time()
             except ReplicaFailedError:
-                self._has_failed = True
+                self._failed.append(self._replica)
                 continue
             if found is not None:
                 return found
         # A minority without the record may have missed the write, while its holders are failing.
-        if self._was_replaced or self._without_record >= (self._quorum if self._has_failed else 1):
+        if self._was_replaced or self._without_record >= (self._quorum if self._failed else 1):
             raise ObjectMissingError(self._record.name)
-        if self._has_failed:
+        if self._failed:
             raise UnavailableError(f"no replica shows {self._record.write_id.hex()}")
         raise PayloadLostError(f"no undamaged payload of {self._record.write_id.hex()}")
 
@@ -189,8 +193,8 @@ class _Search:
         self.hedges += 1
         self._rest.append(self._replica)
 
-    async def after(self, error: Exception | None, block: int) -> InlinePayload | StoredPayload:
-        """Continue on the next replica after the current one failed or took too long.
+    async def leave(self, error: Exception | None, block: int) -> None:
+        """Stop reading from the current replica, which failed or took too long.
 
         Args:
             error: the failure; None if it took too long.
@@ -199,14 +203,25 @@ class _Search:
         _TAKEN_OVER.reached()
         if error is None:
             self._put_off()
-            return await self.next_good()
+            return
         if failed := self._opened.pop(self._replica.number, None):
             failed.close()
         if isinstance(error, PayloadDamagedError):
             await self._report(block)
         else:
-            self._has_failed = True
-        return await self.next_good()
+            self._failed.append(self._replica)
+
+    async def resume(self, resumption: Resumption) -> InlinePayload | StoredPayload:
+        """Like `next_good`, but return to the replicas that failed if no other is left."""
+        while True:
+            try:
+                return await self.next_good()
+            except UnavailableError:
+                if not await resumption.wait_to_retry():
+                    raise
+            current = self._voters.replicas  # an absent replica is replaced when its node returns
+            self._rest = [current.get(replica.number, replica) for replica in self._failed]
+            self._failed.clear()
 
     async def _open(self) -> InlinePayload | StoredPayload | None:
         """Open the payload on the current replica; None if that is not known to have it.
@@ -274,7 +289,7 @@ class OpenPayload:
         latencies = voters.latencies.payloads
         ranked = latencies.fastest_first(numbers) if len(numbers) > 1 else numbers
         replicas = [voters.replicas[number] for number in ranked]
-        self._search = _Search(record, policy, name_hash, replicas, latencies)
+        self._search = _Search(record, policy, name_hash, replicas, voters)
         self._payload: InlinePayload | FilePayload | None = None
 
     async def __aenter__(self) -> InlinePayload | FilePayload:
