@@ -2,17 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Any
-
-import trio
 
 from ring import Device
 from storage.model.mutation import DropFragments
 from storage.placement.out_marks import unmark
-
-Real = Callable[..., Any]
-PAUSE_S = 2.0
+from storage.simulation.patches import Real
 
 
 async def find_nothing(real: Real, *arguments: Any) -> list[Any]:
@@ -35,9 +30,3 @@ async def clear_targets(real: Real, repairs: Any, name: Any, record: Any, *rest:
     for number, device in rest[-1].items():
         await repairs._ask(device, DropFragments(name.policy, name.hash, record.payload_id, number))
     return await real(repairs, name, record, *rest)
-
-
-async def pause(real: Real, *arguments: Any) -> Any:
-    """Delay a step. This is no bug, but without it repairs are too short to overlap."""
-    await trio.sleep(PAUSE_S)
-    return await real(*arguments)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from storage.model.shards import ShardMap
-from storage.simulation.repair_bugs import Real
+from storage.simulation.patches import Real
 
 
 def only_source(real: Real, shards: ShardMap, name: bytes) -> Any:

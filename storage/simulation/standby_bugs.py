@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from storage.simulation.repair_bugs import Real
+from storage.simulation.patches import Real
 
 
 def ignore_waiting(real: Real, follower: Any, record: Any) -> Any:

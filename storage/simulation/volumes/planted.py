@@ -13,7 +13,8 @@ import storage.volume.front.recovery
 import storage.volume.front.service
 import storage.volume.increments.chunks
 from atoll.world.simulated import MemoryDisk
-from storage.simulation.planted import Bug, Patch, Real
+from storage.simulation.patches import Patch, Real
+from storage.simulation.planted import Bug
 from storage.simulation.volumes.faults import Troubles
 from storage.simulation.volumes.groups import KEYS as GROUP_KEYS
 from storage.volume.catalog.register import Register

@@ -7,7 +7,8 @@ import pytest
 from storage.device.folder import DeviceFolder
 from storage.simulation import run
 from storage.simulation.faults import INDEX_KINDS, FaultInjector
-from storage.simulation.planted import CHURN, Patch
+from storage.simulation.patches import Patch
+from storage.simulation.scenarios import CHURN
 from storage.writer import process
 
 pytestmark = pytest.mark.long

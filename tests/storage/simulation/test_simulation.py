@@ -27,16 +27,18 @@ from storage.simulation.cluster import HOUR_S, SHAPES, Cluster
 from storage.simulation.doors.exchange import ACCOUNT
 from storage.simulation.faults import DATA, PACK_KINDS, FaultInjector
 from storage.simulation.operators import Operators
-from storage.simulation.planted import BUGS, CHURN, Patch, PlantedError, planted
+from storage.simulation.patches import Patch, PlantedError
+from storage.simulation.planted import BUGS, planted
 from storage.simulation.quiet import SETTLE_S, Quiet
 from storage.simulation.run import STANDBY_EVERY, Report, simulate
+from storage.simulation.scenarios import CHURN
 from storage.simulation.seeded import run_seeded
 
 STEPS = 100
 FIXED = range(7)
 FRESH = 60
 REPEATED = (0, 3)
-PLANTED_SEEDS_MAX = 400
+PLANTED_SEEDS_MAX = 40
 OPERATED = SHAPES[-1]
 ROW = Row(Timestamp(bytes(12)), False)
 
@@ -45,6 +47,14 @@ ROW = Row(Timestamp(bytes(12)), False)
 def report_of(seed: int) -> Report:
     """Return what a run shows; several tests look at the same."""
     return simulate(seed, STEPS)
+
+
+@cache
+def report_without(name: str) -> Report:
+    """Run the scenario and seed of a planted bug on the real code."""
+    bug = replace(BUGS[name], patches=())
+    with bug.planted():
+        return simulate(bug.seed, STEPS, bug.nodes)
 
 
 def check(seed: int) -> None:
@@ -200,7 +210,7 @@ def test_a_missing_payload_is_excused_only_on_a_dead_device() -> None:
 @pytest.mark.parametrize("bug", BUGS)
 @pytest.mark.sample(bug=[name for name, bug in BUGS.items() if not bug.is_rare])
 def test_a_planted_bug_is_found(bug: str) -> None:
-    """Within a few short runs, which the real code passes (see above)."""
+    """Within a few short runs, which the real code passes (see below)."""
     seeds = (BUGS[bug].seed, *range(PLANTED_SEEDS_MAX))
     with planted(bug):
         reports = (simulate(seed, STEPS, BUGS[bug].nodes) for seed in seeds)
@@ -213,8 +223,7 @@ def test_a_planted_bug_is_found(bug: str) -> None:
 @pytest.mark.parametrize("bug", ["resurrection", "forgotten-weight", "awaited-dead"])
 @pytest.mark.sample(bug=["resurrection"])
 def test_the_run_that_finds_a_bug_of_the_repair_passes_without_it(bug: str) -> None:
-    with replace(BUGS[bug], patches=BUGS[bug].patches[1:]).planted():
-        report = simulate(BUGS[bug].seed, STEPS)
+    report = report_without(bug)
     assert not report.violation
     assert report.faults["a device dies"]
 
@@ -232,8 +241,7 @@ def test_the_run_that_finds_a_bug_of_the_repair_passes_without_it(bug: str) -> N
     ],
 )
 def test_the_run_that_finds_a_bug_of_sharding_passes_without_it(bug: str) -> None:
-    with replace(BUGS[bug], patches=BUGS[bug].patches[1:]).planted():
-        report = simulate(BUGS[bug].seed, STEPS)
+    report = report_without(bug)
     assert not report.violation
     assert report.outcomes["reshard started"]
 
@@ -244,8 +252,7 @@ def test_the_run_that_finds_a_bug_of_sharding_passes_without_it(bug: str) -> Non
 )
 @pytest.mark.sample(bug=["unsynced-move", "deleted-source"])
 def test_the_run_that_finds_a_bug_of_packs_passes_without_it(bug: str) -> None:
-    with replace(BUGS[bug], patches=BUGS[bug].patches[1:]).planted():
-        report = simulate(BUGS[bug].seed, STEPS)
+    report = report_without(bug)
     assert not report.violation
     assert report.faults.total()
 
@@ -253,8 +260,7 @@ def test_the_run_that_finds_a_bug_of_packs_passes_without_it(bug: str) -> None:
 @pytest.mark.long
 @pytest.mark.parametrize("bug", ["early-checkpoint", "trusted-log"])
 def test_the_run_that_finds_a_bug_of_the_standby_passes_without_it(bug: str) -> None:
-    with replace(BUGS[bug], patches=BUGS[bug].patches[1:]).planted():
-        report = simulate(BUGS[bug].seed, STEPS)
+    report = report_without(bug)
     assert not report.violation
     assert report.faults.total()
 
@@ -268,10 +274,9 @@ def test_a_standby_follows_under_faults(seed: int) -> None:
 
 
 @pytest.mark.long
-def test_slow_repairs_keep_every_fragment() -> None:
-    bug = BUGS["cleared-target"]
-    with replace(bug, patches=bug.patches[1:]).planted():
-        assert not simulate(bug.seed, STEPS, bug.nodes).violation
+@pytest.mark.parametrize("bug", BUGS)
+def test_a_scenario_passes_without_its_bug(bug: str) -> None:
+    assert not report_without(bug).violation
 
 
 def test_a_bug_is_taken_out_again() -> None:
