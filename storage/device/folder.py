@@ -337,18 +337,28 @@ class FolderWatch:
 
     Args:
         device_id: the id that the device had when it was opened.
+        index: its open index, which reveals a disk that left and returned between two looks.
         has_shards: whether its format allowed shards then; `look` keeps that attribute current.
     """
 
-    def __init__(self, folder: DeviceFolder, device_id: str, *, has_shards: bool = False) -> None:
+    def __init__(
+        self, folder: DeviceFolder, device_id: str, index: Index, *, has_shards: bool = False
+    ) -> None:
         self.has_shards = has_shards
         self._folder = folder
         self._device_id = device_id
+        self._index = index
         self._looks_failed = 0
         self._looks_good = 0
 
     def look(self) -> str | None:
         """Return why the device cannot be used any more; None while it can."""
+        reason = self._check_folder()
+        if reason is None and self._index.is_detached():
+            return "its index was remounted or replaced"
+        return reason
+
+    def _check_folder(self) -> str | None:
         try:
             reason = self._folder.read_failure()
             description = self._folder.read()
@@ -368,6 +378,6 @@ class FolderWatch:
 
     def is_back(self) -> bool:
         """Tell whether an unusable device is back and has been readable for a while."""
-        is_good = self.look() is None and not self._looks_failed
+        is_good = self._check_folder() is None and not self._looks_failed
         self._looks_good = self._looks_good + 1 if is_good else 0
         return self._looks_good >= LOOKS_GOOD_MIN

@@ -149,7 +149,7 @@ class Environment:
                     self.set_flag(False)
                 if spare_folder(folder).exists():  # the last writer may have died before this sync
                     world.disk.sync_folder(folder.parent)
-            status = os.fstat(self._presence.fileno())
+            self._status = status = os.fstat(self._presence.fileno())
             self.has_holes = status.st_blocks * _STAT_BLOCK_BYTES < status.st_size
             self._opened = stack.pop_all()
 
@@ -160,7 +160,7 @@ class Environment:
 
     def is_replaced(self) -> bool:
         """Return whether the folder has another data file now."""
-        return not os.path.samestat(os.fstat(self._presence.fileno()), self.file.stat())
+        return not os.path.samestat(self._status, self.file.stat())
 
     def file_bytes(self) -> int:
         """Return how much of the map the last commit needs."""

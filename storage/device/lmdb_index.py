@@ -453,6 +453,14 @@ class LmdbIndex:
             self._grow(0)  # readers poll this; later, a request would wait for all other snapshots
         return self._info()["last_pgno"] * self._environment.page_bytes * 2 > self._map_size_bytes
 
+    def is_detached(self) -> bool:
+        """Return whether anything but compaction, which sets the flag first, replaced the file."""
+        with self._lock:
+            try:
+                return self._environment.is_replaced() and not self._environment.header[FLAG_OFFSET]
+            except OSError:
+                return False  # no other file is there yet
+
     def commits(self) -> int:
         """Return the number of the last write transaction."""
         return self._info()["last_txnid"]

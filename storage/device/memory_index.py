@@ -175,6 +175,10 @@ class MemoryIndex:
         """Return False: there is always room."""
         return False
 
+    def is_detached(self) -> bool:
+        """Return False: it has no files."""
+        return False
+
     def commits(self) -> int:
         """Return the number of commits."""
         return self.transactions

@@ -112,6 +112,9 @@ class Index(Protocol):
     def is_half_full(self) -> bool:
         """Tell whether the index ever took half of its maximum size, even if that is free now."""
 
+    def is_detached(self) -> bool:
+        """Return whether its path leads to other files than it has open, as after a remount."""
+
     def commits(self) -> int:
         """Return the number of the last commit. It grows with each; the last may be under way."""
 

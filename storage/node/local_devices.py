@@ -306,7 +306,7 @@ class LocalDevices:
         )
         replica.is_filled = description.is_filled
         device_id = description.device_id
-        watch = FolderWatch(folder, device_id, has_shards=description.has_shards)
+        watch = FolderWatch(folder, device_id, index, has_shards=description.has_shards)
         return LocalDevice(folder, device_id, index, replica, highest, client, watch)
 
 

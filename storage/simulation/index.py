@@ -14,9 +14,10 @@ from collections.abc import Callable
 from contextlib import closing
 from functools import partial
 from pathlib import Path
-from typing import NamedTuple, Self
+from typing import NamedTuple, Self, cast
 
 from atoll.world import Disk, DiskError, World
+from atoll.world.memory_disk import MemoryDisk
 from storage.device.checkpoints import Checkpoints
 from storage.device.journal import Change
 from storage.device.memory_index import MemoryIndex, MemorySnapshot, Table
@@ -108,7 +109,7 @@ def open_index(
             open_environment().close()
     except DiskError as error:
         raise IndexFailedError(str(error)) from error
-    return _Reader(cached, process, device, faults)
+    return _Reader(cached, process, folder, faults)
 
 
 class _Environment:
@@ -267,12 +268,17 @@ class _Batch(MemorySnapshot):
 class _Opened(MemoryIndex):
     """An index that a process has open."""
 
-    def __init__(self, cached: CachedIndex, process: Process) -> None:
+    def __init__(self, cached: CachedIndex, process: Process, folder: Path) -> None:
         super().__init__()
         self.tables = cached.tables
         self._cached = cached
         self._process = process
+        self._files, self._path = cast(MemoryDisk, process.world.disk).files, folder / DATA_FILE
+        self._file = self._files.get(self._path)
         cached.users.append(process)
+
+    def is_detached(self) -> bool:
+        return self._files.get(self._path, self._file) is not self._file
 
     def commits(self) -> int:
         return self._cached.transactions
@@ -294,7 +300,7 @@ class _Writer(_Opened):
         environment: _Environment,
         check: _Check,
     ) -> None:
-        super().__init__(cached, process)
+        super().__init__(cached, process, folder)
         self._environment = environment
         self._checkpoints = Checkpoints(world, folder, environment)
         self._check_commit = check
@@ -313,10 +319,10 @@ class _Reader(_Opened):
     """The index as the other processes have it; reads may fail."""
 
     def __init__(
-        self, cached: CachedIndex, process: Process, device: int, faults: FaultInjector
+        self, cached: CachedIndex, process: Process, folder: Path, faults: FaultInjector
     ) -> None:
-        super().__init__(cached, process)
-        self._device = device
+        super().__init__(cached, process, folder)
+        self._device = device_of(folder)
         self._faults = faults
         self._is_open = False
 

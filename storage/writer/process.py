@@ -184,7 +184,7 @@ async def _serve(
         listener = await world.network.listen(str(socket))
         context.ready()
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(_watch_folder, folder, device_id)
+            nursery.start_soon(_watch_folder, folder, index, device_id)
             volumes = StorageFolder(context.data).volumes
             nursery.start_soon(follow_held, context.world.disk, volumes, context.index, writer.hold)
             nursery.start_soon(upkeep.run)
@@ -244,13 +244,13 @@ def _report_space(
     return {**space._asdict(), "is_full": is_full}
 
 
-async def _watch_folder(folder: DeviceFolder, device_id: str) -> None:
+async def _watch_folder(folder: DeviceFolder, index: Index, device_id: str) -> None:
     """End when the device was removed, or when another process, the auditor, has failed it.
 
     Raises:
         RefusedError: this has happened.
     """
-    watch = FolderWatch(folder, device_id)
+    watch = FolderWatch(folder, device_id, index)
     while (reason := watch.look()) is None:
         await rest(WATCH_INTERVAL_S)
     raise RefusedError(f"{folder.root}: the device cannot be used: {reason}")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from pathlib import Path
 from types import SimpleNamespace
 from typing import cast
@@ -71,6 +72,35 @@ async def test_a_device_that_was_away_is_used_again(
         await trio.sleep(LOOKS_GOOD_MIN * AWAITED_S + 2 * CLOSE_DELAY_S)
         assert local.by_number[0].replica.failed is None
         assert replicas[0] is local.by_number[0].replica
+    nursery.cancel_scope.cancel()
+    local.close()
+
+
+async def test_a_device_that_is_remounted_between_two_checks_is_opened_again(
+    tmp_path: Path, nursery: trio.Nursery, autojump_clock: MockClock
+) -> None:
+    """The files that are open belong to the old mount, and would never show another commit."""
+    world, node = real_world(), StorageFolder(tmp_path)
+    folder = DeviceFolder(world.disk, node.device(0))
+    folder.format(world, IDENTITY.cluster_id, 0, MAP_SIZE_BYTES)
+    folder.open_index(folder.check(IDENTITY.cluster_id, 0), writable=True).close()
+    past = CommitHistory(world.disk, node.past)
+    local = LocalDevices(world, node, IDENTITY, ALONE, {}, LmdbIndex, past)
+    await local.open_all(cast(Rings, SimpleNamespace(devices={0: SimpleNamespace()})), 0)
+    remounted = shutil.copytree(folder.root, tmp_path / "new")
+    writer = LmdbIndex(remounted / "index", map_size_bytes=MAP_SIZE_BYTES, writable=True)
+    with writer.batch() as batch:
+        batch.put("inline", b"key", b"value")
+    writer.close()
+    folder.root.rename(tmp_path / "old")
+    remounted.rename(folder.root)
+    nursery.start_soon(local.run, AWAITED_S, AWAITED_S)
+    await wait_all_tasks_blocked()
+    assert not local.by_number[0].replica.is_reachable
+    await trio.sleep(LOOKS_GOOD_MIN * AWAITED_S + 2 * CLOSE_DELAY_S)
+    assert local.by_number[0].replica.is_reachable
+    with local.by_number[0].index.snapshot() as snapshot:
+        assert snapshot.get("inline", b"key") == b"value"
     nursery.cancel_scope.cancel()
     local.close()
 

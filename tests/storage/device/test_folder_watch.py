@@ -8,6 +8,7 @@ import pytest
 from atoll.world import DiskError
 from atoll.world.simulated import MemoryDisk, simulated_world
 from storage.device.folder import LOOKS_FAILED_MAX, LOOKS_GOOD_MIN, DeviceFolder, FolderWatch
+from storage.device.memory_index import MemoryIndex
 
 ROOT = Path("/devices/d0")
 
@@ -35,7 +36,7 @@ def watch(disk: BadDisk) -> FolderWatch:
     folder.format(replace(simulated_world(1), disk=disk), "aa" * 16, 0, 1 << 20)
     description = folder.read()
     assert description is not None
-    return FolderWatch(folder, description.device_id)
+    return FolderWatch(folder, description.device_id, MemoryIndex())
 
 
 def test_single_errors_pass(disk: BadDisk, watch: FolderWatch) -> None:

@@ -13,6 +13,7 @@ from atoll.errors import OperatorError, RefusedError
 from atoll.feature_record import activate_all
 from atoll.world import DiskError
 from storage.device.folder import LOOKS_FAILED_MAX, DeviceFolder, FolderWatch
+from storage.device.memory_index import MemoryIndex
 from storage.fleet.devices import format_device
 from storage.fleet.index_location import move_index
 from storage.node.running import read_config
@@ -54,7 +55,7 @@ def test_new_devices_share_the_folders_and_fail_with_them(folders):
         create(data, 4, ssd / "unmounted")
     devices = create(data, 4, ssd, other)
     assert [one.index_link.resolve().parent for one in devices] == [ssd, other] * 2
-    watch = FolderWatch(devices[0], devices[0].read().device_id)
+    watch = FolderWatch(devices[0], devices[0].read().device_id, MemoryIndex())
     ssd.rename(data / "unmounted")
     ssd.mkdir()
     with pytest.raises(RefusedError, match="index is missing"):

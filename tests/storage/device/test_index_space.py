@@ -302,3 +302,13 @@ def test_a_copy_is_made_only_if_it_pays_and_fits(usage_mib, available_mib, is_qu
     usage = IndexUsage(*(one * MIB for one in usage_mib))
     space = DeviceSpace("", 10_000 * MIB, available_mib * MIB)
     assert choose_action(usage, space, is_quiet=is_quiet) is action
+
+
+@pytest.mark.process
+def test_compaction_is_not_mistaken_for_a_remount(index):
+    with reader_of(index) as evaluate:
+        for _ in range(2):
+            assert evaluate("index.is_detached()") == "False"
+            compact(index)
+            assert not index.is_detached()
+        assert evaluate("index.is_detached()") == "False"
