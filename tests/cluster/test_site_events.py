@@ -175,13 +175,23 @@ def test_the_active_node_is_replaced(machines):
     check(shells["one"], False)
 
 
-def local_shell(folder, settings):
-    folder.mkdir()
-    (folder / "atoll.toml").write_text(ALONE + settings)
-    return Shell(folder.with_suffix(".home"), ATOLL_DATA=folder)
+@pytest.fixture
+def local_shell():
+    """Creates nodes on loopback, and stops them because the next test needs their ports."""
+    shells = {}
+
+    def create(folder, settings):
+        folder.mkdir()
+        (folder / "atoll.toml").write_text(ALONE + settings)
+        shells[folder] = Shell(folder.with_suffix(".home"), ATOLL_DATA=folder)
+        return shells[folder]
+
+    yield create
+    for shell in shells.values():
+        shell.run("atoll down")
 
 
-def test_a_node_returns_after_the_tombstones_have_expired(tmp_path):
+def test_a_node_returns_after_the_tombstones_have_expired(tmp_path, local_shell):
     settings = f'[control]\nservices = ["storage"]\n{QUICK}reclaim_age_s = 60\nhandoff_delay_s = 10'
     shells = {name: local_shell(tmp_path / name, settings) for name in ("two", "a", "b", "one")}
     one, two = shells["one"], shells["two"]
@@ -230,7 +240,7 @@ def test_a_node_returns_after_the_tombstones_have_expired(tmp_path):
     page.follow("The cluster goes on without it")
 
 
-def test_a_survivor_without_tables_names_the_one_that_has_them(tmp_path):
+def test_a_survivor_without_tables_names_the_one_that_has_them(tmp_path, local_shell):
     settings = f'[control]\nservices = ["identity"]\n{QUICK}'
     shells = {name: local_shell(tmp_path / name, settings) for name in "abcd"}
     first, second, *lost = shells.values()
@@ -250,7 +260,7 @@ def test_a_survivor_without_tables_names_the_one_that_has_them(tmp_path):
     eventually(second, "(. $ATOLL_DATA/credentials.env; openstack project show kept)")
 
 
-def test_a_lone_node_loses_its_system_disk(tmp_path):
+def test_a_lone_node_loses_its_system_disk(tmp_path, local_shell):
     data, settings = tmp_path / "data", f'[control]\nservices = ["identity"]\n{QUICK}'
     shell = local_shell(data, settings)
     must(shell, "atoll up --detach --devices 3")
