@@ -361,7 +361,7 @@ class Driver(Protocol):
         """
 
     async def send(self, guest_id: str, stream: Buffered) -> None:
-        """Send a guest to another host's `receive`. On cancel: it keeps running, or is `SENT`.
+        """Send a guest to another host's `receive`. On cancel: it runs, is `PAUSED` or `SENT`.
 
         Raises:
             DriverError: the transfer is incomplete; `resume` continues the guest here.

@@ -239,6 +239,28 @@ async def test_a_guest_moves_with_all_that_it_was_given(rig: Rig) -> None:
         await destination.forget(one.id)
 
 
+@pytest.mark.parametrize("rig", [QEMU], indirect=True)
+async def test_a_guest_pauses_for_its_migration_if_qemu_would_miss_its_writes(rig: Rig) -> None:
+    one = guest(rig.new_disk())
+    out, into = (Buffered(SocketEnd(end)) for end in trio.socket.socketpair())
+    async with rig.open() as source, aclosing(out), aclosing(into):
+        host = await source.describe()
+        is_affected = host.accelerator == "tcg" and host.version < 9_000_000
+        await source.start(CLOUD, one, {}, bytes(4096))
+        await source.resume(one.id)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(source.send, one.id, out)
+            for _ in range(3):
+                await into.receive_frame()
+            await into.receive()  # the rest of its memory does not fit into the sockets
+            assert await phase(source, one.id) is (Phase.PAUSED if is_affected else Phase.RUNNING)
+            nursery.cancel_scope.cancel()
+        await becomes(source, one.id, lambda found: found.progress is None)
+        await source.resume(one.id)
+        assert await phase(source, one.id) is Phase.RUNNING
+        await source.forget(one.id)
+
+
 def test_other_packages_bring_drivers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     package = tmp_path / "mine-1.dist-info"
     package.mkdir()

@@ -308,7 +308,7 @@ class QemuDriver:
             await stream.send_frame(SPEC.dump_json(spec))
             await stream.send_frame(folder.read_drive())
             await stream.send_frame(folder.read_console(CONSOLE_SIZE_BYTES_MAX))
-            await transfer.emit(machine.monitor, stream)
+            await transfer.emit(machine, stream)
 
     async def receive(
         self, cloud: str, guest: Guest, taps: Mapping[str, Tap], stream: Buffered

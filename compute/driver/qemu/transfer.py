@@ -22,6 +22,8 @@ from compute.protocol.desired_state import Guest
 SILENCE_S_MAX = 60.0
 _PARAMETERS = {"downtime-limit": 200, "max-bandwidth": 2**34}  # in ms, and in bytes a second
 _CAPABILITIES = ("events", "auto-converge")  # the latter throttles a guest that writes too fast
+_TCG_TRACKS_WRITES_SINCE = (9, 0, 0)
+"""Older emulators miss some writes to pages that they have sent, which corrupts the guest."""
 
 
 async def present_spec(machine: Machine) -> Spec:
@@ -52,14 +54,17 @@ def adopt(sent: Spec, here: Spec) -> Spec:
     return replace(sent, guest=guest, user=here.user, folders=here.folders)
 
 
-async def emit(monitor: Monitor, stream: Buffered) -> None:
-    """Migrate a guest's memory to a stream, leaving it stopped. On cancel: it runs, or was sent.
+async def emit(machine: Machine, stream: Buffered) -> None:
+    """Migrate a guest's memory to a stream, leaving it stopped. On cancel: it may be stopped.
 
     Raises:
         OSError: the stream broke.
         RefusedError: QEMU aborted the migration.
         LostError: QEMU exited.
     """
+    monitor = machine.monitor
+    if machine.spec.accelerator == "tcg" and monitor.version < _TCG_TRACKS_WRITES_SINCE:
+        await machine.pause()
     capabilities = [{"capability": name, "state": True} for name in _CAPABILITIES]
     await monitor.execute("migrate-set-capabilities", {"capabilities": capabilities})
     await monitor.execute("migrate-set-parameters", _PARAMETERS)
