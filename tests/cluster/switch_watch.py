@@ -6,13 +6,19 @@ import threading
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
 
+from storage.node.enrollment import MAGIC as ENROLLMENT
+from storage.volume.channels import GREETING
+
 ETH_P_ALL, IPV4, SYN, ACK = 3, 0x0800, 0x02, 0x10
 CLIENT_HELLO = b"\x16\x03"
 
 
 @contextmanager
 def connections_between(addresses: Collection[str]) -> Iterator[set[tuple[int, bool]]]:
-    """Yield a growing set: the destination port of each TCP connection, and whether it is TLS."""
+    """Yield a growing set: the destination port of each TCP connection, and whether it is TLS.
+
+    Enrollments are left out: they precede the node's certificate, and have their own encryption.
+    """
     machines = set(map(socket.inet_aton, addresses))
     seen, opening, stop = set(), {}, threading.Event()
 
@@ -25,7 +31,10 @@ def connections_between(addresses: Collection[str]) -> Iterator[set[tuple[int, b
         if flags & (SYN | ACK) == SYN:
             opening[flow] = (sequence + 1) % 2**32
         elif data and opening.get(flow) == sequence:
-            seen.add((port, data.startswith(CLIENT_HELLO)))
+            if data == GREETING:  # a channel's TLS starts after it
+                opening[flow] = (sequence + len(data)) % 2**32
+            elif not data.startswith(ENROLLMENT):
+                seen.add((port, data.removeprefix(GREETING).startswith(CLIENT_HELLO)))
 
     def watch() -> None:
         while not stop.is_set():
