@@ -66,6 +66,8 @@ def _send(signer: Signer, method: str, path: str, size_bytes: int = 0) -> float:
         sock.sendall(request)
         with closing(HTTPResponse(sock)) as response:
             response.begin()
+            # Otherwise Garage's body could wait 40 ms for the acknowledgement of its headers.
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
             content = response.read()
         if response.status != 200:
             raise RefusedRequestError(f"{method} {path}: {response.status} {content[:300]!r}")
