@@ -132,6 +132,7 @@ def test_one_device_is_full_and_one_is_down(cloud, tmp_path):
     wait_for(lambda: "device_down" in checks(cloud))
     fill(cloud.storage.device(1), 6 * MIB)
     refused(s3.put_object, Bucket="plain", Key="0", Body=bytes(300_000))
+    assert s3.get_object(Bucket="plain", Key="0")["Body"].read() == bytes(10)
     # The first inline write cannot be undone without a majority, so the full device completes it.
     s3.put_object(Bucket="plain", Key="0", Body=b"first")
     for size_bytes in (300_000, 10, 2 * MIB):
