@@ -124,12 +124,12 @@ class User:
 
         return until(settled)["OS-EXT-SRV-ATTR:host"]
 
-    def migrate_live(self, server_id: str, host: str) -> None:
+    def migrate_live(self, server_id: str, host: str, status: str = "ACTIVE") -> None:
         """Have a server on another host, without a reboot."""
         asked = {"host": host, "block_migration": False, "disk_over_commit": False}
         self.act(server_id, "os-migrateLive", asked)
         actions = f"{NOVA}/servers/{server_id}/os-instance-actions"
-        assert self.becomes(server_id) == host, self.ask("GET", actions)
+        assert self.becomes(server_id, status) == host, self.ask("GET", actions)
 
     def address(self, name: str = FIRST_PORT) -> str:
         """Return the floating IP of a server."""

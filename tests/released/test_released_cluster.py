@@ -49,6 +49,14 @@ class Tenant(User):
 
         return [*until(gateways, PATIENCE_S)[0].enter(), *super().ssh(name, user)]
 
+    def migrate_paused(self, server_id, host):
+        """As the manual says for emulated guests on hosts of older releases."""
+        self.act(server_id, "pause")
+        self.becomes(server_id, "PAUSED")
+        self.migrate_live(server_id, host, "PAUSED")
+        self.act(server_id, "unpause")
+        self.becomes(server_id)
+
     def set_host(self, name, status):
         action = f"{NOVA}/os-services/{status}"
         self.ask("PUT", action, {"host": name, "binary": "nova-compute"})
@@ -140,7 +148,7 @@ def test_a_rolling_upgrade(tmp_path):
         ids["between"] = tenant.create("between", availability_zone="nova:three")
         assert tenant.becomes(ids["between"]) == "three"
         boots["between"] = tenant.inside(BOOT, "between")
-        tenant.migrate_live(ids["moved"], "one")  # from the old version to the new one
+        tenant.migrate_paused(ids["moved"], "one")  # from the old version to the new one
 
         written.append(upgrade(two, three, tenant))
         tenant.migrate_live(ids["moved"], "three")  # and back
