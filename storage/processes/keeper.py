@@ -41,7 +41,9 @@ from storage.importer import runner
 from storage.importer.copier import Copier
 from storage.importer.fall_through import FallThrough
 from storage.importer.sources import Sources
+from storage.ledger.copy_count import Stock
 from storage.ledger.ledger import Ledger
+from storage.ledger.polling import poll_ledger
 from storage.metrics import DEVICE_SHARDS, IMPORTS, KEEPER_ACTIONS
 from storage.model.container import ContainerRecord
 from storage.model.event import EXPIRATION, TRANSITION, occasion
@@ -86,10 +88,6 @@ from storage.swift.sync.realms import Realms
 from storage.swift.sync.sending import Synchronizer
 from storage.volume.offsite.duty import OffsiteDuty
 
-LEDGER_INTERVAL_S_MIN = 2.0
-LEDGER_PAUSES, LEDGER_PAUSES_SHORT = 30, 5
-"""How long to pause after reading the ledger, as a multiple of the time that reading it took. The
-second value applies while copies are missing, because then somebody is likely to watch."""
 REPORT_REST_S = 2.0
 """A container is reported to its account once it had no writes for this long."""
 REAP_INTERVAL_S = 10.0
@@ -271,9 +269,7 @@ class Keeper:
         """Read the ledger regularly, for metrics and `atoll status`."""
         ledger = Ledger(self._node.placement, self._node.replicas)
 
-        clock = self._world.clock
-        while True:
-            begin_s, epoch = clock.monotonic_s(), self._node.epochs.current
+        async def read() -> Stock:
             stock = await ledger.read()
             self._durability = stock.summary()
             if self._reconstruction is not None:
@@ -281,13 +277,9 @@ class Keeper:
                 short = sum(len(ring.short) for ring in stock.rings if ring.name in coded)
                 self._reconstruction.short = short
             report_stock(self._metrics, self._node, stock)
-            spent_s = clock.monotonic_s() - begin_s
-            pauses = LEDGER_PAUSES_SHORT if stock.short else LEDGER_PAUSES
-            due_s = clock.monotonic_s() + pauses * spent_s
-            await rest(LEDGER_INTERVAL_S_MIN)
-            # Other rings have other copies.
-            while self._node.epochs.current == epoch and clock.monotonic_s() < due_s:
-                await rest(LEDGER_INTERVAL_S_MIN)
+            return stock
+
+        await poll_ledger(read, self._node.replicas, lambda: self._node.epochs.current)
 
     def works(self) -> Iterator[tuple[str, Work]]:
         """Yield each piece of background work with the name of its duty."""
