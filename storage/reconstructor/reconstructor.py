@@ -322,14 +322,15 @@ class Reconstructor:
         first, last = group[0][0], group[-1][0]
         for voter in self._placement.object(policy.number, first[2:]):
             named: set[bytes] = set()
-            start = first
+            # A page has no upper bound, and a partition may have far fewer records than a page.
+            start, limit = first, len(group) + 1
             try:
                 while start and start <= last + b"\xff":
                     page = await self._voters.replicas[voter].read(
-                        reads.CODED_PAGE, policy.number, start, PAGE
+                        reads.CODED_PAGE, policy.number, start, min(limit, PAGE)
                     )
                     named |= {prefix + record.payload_id for prefix, record in page.records}
-                    start = page.next
+                    start, limit = page.next, min(4 * limit, PAGE)
             except ReplicaFailedError:
                 continue
             return named

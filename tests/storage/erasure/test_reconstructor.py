@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+from functools import partial
 
 import pytest
 import trio
@@ -15,6 +16,7 @@ from storage.model.mutation import DropFragments, MarkFragmentDamaged, Status
 from storage.model.object import ObjectRecord
 from storage.proxy.engine import Versioning
 from storage.replica import reads
+from tests.storage import memory_store
 from tests.storage.erasure.erasure_env import PLAIN, Coded, coded, some_bytes
 from tests.storage.erasure.reconstruction import AGE_S, AWAY_S, RESENT_S_MAX, Keeper
 from tests.storage.memory_store import BytesBody
@@ -308,3 +310,22 @@ async def test_fragments_are_rebuilt_concurrently_and_only_once(work, autojump_c
             nursery.start_soon(work, keeper)
         assert keeper.repairs.made == 24
         assert trio.current_time() - started_s <= 3
+
+
+async def test_a_sweep_does_not_read_a_page_of_records_for_each_partition(monkeypatch) -> None:
+    read, records = reads.CODED_PAGE.function, []
+
+    def counted(*arguments):
+        page = read(*arguments)
+        records.extend(page.records)
+        return page
+
+    monkeypatch.setattr(memory_store, "build_ring", partial(memory_store.build_ring, power=8))
+    async with coded("ec:2+1", devices=3) as store:
+        for name in map(str, range(100)):
+            await store.put(name, some_bytes(2000))
+        pull(store, 0)  # no sums match
+        monkeypatch.setattr(reads.CODED_PAGE, "function", counted)
+        report = await Keeper(store).sweep()
+    assert report.payloads == report.short == 100
+    assert 100 <= len(records) < 1000
