@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from itertools import count
+from itertools import chain, repeat
 
 from storage.fleet.move_orders import Order, give_order
 from tests.model_checker import imports
@@ -51,7 +51,8 @@ def move_bucket(name: str, policy: str, cluster: Cluster) -> None:
 
 def change_rings(index: int, arguments: tuple[str, ...], cluster: Cluster) -> None:
     """Start a change with `atoll device`, which continues in the background."""
-    before, timeouts_s = cluster.rings().intended, count(3)
+    # The timeout only detaches the command, but must outlast its planning, even on a busy machine.
+    before, timeouts_s = cluster.rings().intended, chain((3, 6, 12, 24), repeat(48))
 
     def start() -> None:
         if cluster.rings().intended == before:
