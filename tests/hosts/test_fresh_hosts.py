@@ -5,6 +5,7 @@ import shutil
 
 import pytest
 
+from atoll import __version__
 from tests.hosts.fresh_system import PATIENT, SOURCE, USER, FreshSystem
 
 pytestmark = [pytest.mark.long, pytest.mark.process, pytest.mark.root]
@@ -13,8 +14,21 @@ FIRST_SERVER = f"{SOURCE}/tests/hosts/first_server.sh"
 FORWARDING = "/proc/sys/net/ipv4/ip_forward"
 KEPT = {"e2fsprogs", "libext2fs2t64", "libext2fs2", "libss2", "libcom-err2", "logsave", "adduser"}
 """apt does not remove these automatically: e2fsprogs with its dependencies, and adduser."""
+PACKAGES = {
+    "wheel": (
+        f"python3 -m venv builder; builder/bin/pip -q wheel --no-deps {SOURCE}",
+        "./atoll-*.whl",
+    ),
+    "git": (
+        f"sudo sh -ec 'cp -r {SOURCE} /srv/git; cd /srv/git; git init -q; git add -A;"
+        " git -c user.name=t -c user.email=t@example.org commit -qm t'",
+        "git+file:///srv/git",
+    ),
+}
+"""How to build each, and what to give pipx."""
 CASES = [
     *itertools.product(("bookworm", "trixie"), ("root", USER), ("checkout", "wheel")),
+    ("bookworm", USER, "git"),
     ("sid", "root", "checkout"),
 ]
 
@@ -22,7 +36,10 @@ CASES = [
 @pytest.mark.parametrize(("suite", "user", "source"), CASES)
 def test_a_newcomer_gets_a_server(suite, user, source, tmp_path):
     system = FreshSystem.create(suite, tmp_path / "system", user)
-    (from_checkout if source == "checkout" else from_wheel)(system)
+    if source == "checkout":
+        from_checkout(system)
+    else:
+        from_package(system, *PACKAGES[source])
     shutil.rmtree(system.root)  # over a gigabyte; kept after a failure
 
 
@@ -47,14 +64,15 @@ def from_checkout(system):
     system.run(f'cd {SOURCE}; [ -z "$(find . -path ./atoll-data -prune -o ! -user $USER -print)" ]')
 
 
-def from_wheel(system):
+def from_package(system, build, package):
     sudo = "" if system.user == "root" else "sudo"
     pipx = f"{sudo} env PIP_CERT=$PIP_CERT PIPX_HOME=/opt/pipx PIPX_BIN_DIR=/usr/local/bin pipx"
     system.run(f"""
         {sudo} apt-get -qq update
         {sudo} apt-get -qq install --no-install-recommends pipx gcc python3-dev libssl-dev
-        python3 -m venv builder && builder/bin/pip -q wheel --no-deps {SOURCE}
-        {pipx} install ./atoll-*.whl
+        {build}
+        {pipx} install {package}
+        atoll version | grep -F {__version__}
         find {SOURCE} -mindepth 1 -maxdepth 1 ! -name tests -exec rm -r {{}} +
     """)
     packages, services = system.packages(), system.enabled_services()
