@@ -20,8 +20,10 @@ PACKAGES = {
         "./atoll-*.whl",
     ),
     "git": (
-        f"sudo sh -ec 'cp -r {SOURCE} /srv/git; cd /srv/git; git init -q; git add -A;"
-        " git -c user.name=t -c user.email=t@example.org commit -qm t'",
+        (
+            f"sudo sh -ec 'cp -r {SOURCE} /srv/git; cd /srv/git; git init -q; git add -A;"
+            " git -c user.name=t -c user.email=t@example.org commit -qm t'"
+        ),
         "git+file:///srv/git",
     ),
 }

@@ -8,6 +8,7 @@ import json
 import os
 import shutil
 import subprocess
+from collections import Counter
 from collections.abc import Collection
 from configparser import ConfigParser
 from pathlib import Path
@@ -24,6 +25,8 @@ from volume.api.versions import MICROVERSIONS as OF_VOLUMES
 Configuration = dict[str, dict[str, Any]]
 
 PROGRAMS = CLIENTS.parents[1] / "tempest" / "bin"
+TOTALS = Path(__file__).parents[2] / "build" / "tempest.jsonl"
+"""One line for each run, for the manual's compatibility table."""
 QUICK_LOGINS = (
     *("--set", "identity.guesses_per_minute_max=100000"),
     *("--set", "identity.password_cost_log2=4"),
@@ -113,6 +116,9 @@ def run(
 
 def judge(outcomes: list[dict[str, Any]], skipped: Collection[str]) -> None:
     """See that no test failed, and that each skip's reason has one of these phrases."""
+    totals = Counter(one["outcome"] for one in outcomes)
+    with TOTALS.open("a") as file:
+        print(json.dumps({"test": os.environ["PYTEST_CURRENT_TEST"], **totals}), file=file)
     failed = [f"{one['test']}\n{one['text']}" for one in outcomes if one["outcome"] == "failed"]
     assert not failed, "\n".join(failed)
     reasons = {one["text"].lower() for one in outcomes if one["outcome"] == "skipped"}
