@@ -33,6 +33,7 @@ def test_the_native_tests_pass(tmp_path):
         f'exec qemu-aarch64 -L {system} -0 "$0" {system}/usr/bin/python3.11 "$@"\n'
     )
     python.chmod(0o755)
+    # The profile "ci" has no limits on wall time, which emulation can exceed.
     script = f"""
         cd {ROOT} && . tools/uv.sh && cd {tmp_path}
         $uv pip install --quiet --target site --python {ROOT}/.venv/bin/python -c constraints.txt \
@@ -42,6 +43,7 @@ def test_the_native_tests_pass(tmp_path):
             -o native/_kernels.abi3.so -I{system}/usr/include/python3.11
         ./python -c 'import platform; assert platform.machine() == "aarch64"'
         ./python -m pytest -q --confcutdir tests/native -p tests.tiers -p tests.sampling \
+            --hypothesis-profile ci \
             -m 'not long' -k 'not test_maps_are_what_was_written' tests/native
     """
     shell(script, tmp_path)

@@ -24,7 +24,7 @@ PACKAGES = {
             f"sudo sh -ec 'cp -r {SOURCE} /srv/git; cd /srv/git; git init -q; git add -A;"
             " git -c user.name=t -c user.email=t@example.org commit -qm t'"
         ),
-        "git+file:///srv/git",
+        "git+file://localhost/srv/git",  # pipx 1.1 needs a host name
     ),
 }
 """How to build each, and what to give pipx."""
