@@ -14,8 +14,9 @@ bin=$folder/bin
 
 data=$(mktemp -d)
 trap '"$root/.venv/bin/atoll" down --data "$data" >/dev/null; rm -rf "$data"' EXIT
-free_port() { .venv/bin/python -c 'from benchmarks.load import free_port; print(free_port())'; }
-store=$(free_port)
+# Two processes would get the same port.
+ports=$(.venv/bin/python -c 'from benchmarks.load import free_port; print(free_port(), free_port())')
+store=${ports% *} control=${ports#* }
 cat >"$data/realms.conf" <<END
 [realm1]
 key = of the realm
@@ -25,7 +26,7 @@ cat >"$data/atoll.toml" <<END
 [placement]
 policies = ["gold=1", "silver=1"]
 [control]
-listen = "127.0.0.1:$(free_port)"
+listen = "127.0.0.1:$control"
 [identity]
 guesses_per_minute_max = 100000
 password_history = 2
