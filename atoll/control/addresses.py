@@ -64,6 +64,13 @@ def listening(
     return (f"{host}:{services[names[0]][0]}",)
 
 
+def store_addresses(config: Config) -> list[str]:
+    """Return the object store's address, or that of each node under `--nodes N`."""
+    server = config[ServerSettings]
+    host, _, port = server.listen.rpartition(":")
+    return [f"{host}:{int(port) + index if int(port) else 0}" for index in range(server.nodes or 1)]
+
+
 def url_for_clients(config: Config, services: Mapping[str, tuple[int, str]], name: str) -> str:
     """Return the URL of a service, for files that clients read; empty if it does not run here."""
     wanted = requested_services(config)  # `control` checks whether these services exist

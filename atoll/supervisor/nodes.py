@@ -13,7 +13,7 @@ from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
 from atoll.config import Config, ServerSettings
-from atoll.control.addresses import enabled_services, url_of_dashboard
+from atoll.control.addresses import enabled_services, store_addresses, url_of_dashboard
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError
 from atoll.registry import REGISTRY_MODULE, SERVICES
@@ -84,12 +84,11 @@ def assign(config: Config, known: Sequence[NodeAddresses]) -> list[NodeAddresses
         OperatorError: an address is in use.
     """
     server = config[ServerSettings]
-    host, _, port = server.listen.rpartition(":")
+    host = server.listen.rpartition(":")[0]
     nodes: list[NodeAddresses] = []
     held: list[ListeningAddress] = []
     try:
-        for index in range(server.nodes or 1):
-            wanted = f"{host}:{int(port) + index if int(port) else 0}"
+        for index, wanted in enumerate(store_addresses(config)):
             held.append(ListeningAddress(wanted, server.backlog, "--listen "))
             listen = held[-1].address
             if index < len(known):
