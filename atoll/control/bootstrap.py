@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from atoll.config import Config, ServerSettings
@@ -20,7 +20,6 @@ from atoll.errors import ConfigError
 from atoll.registry import SERVICES
 from atoll.roles import Bootstrap, RoleInstance
 from atoll.world import World
-from atoll.world.own_address import overlap
 
 
 def prepare(config: Config, data: Path, world: World) -> Bootstrap:
@@ -33,6 +32,8 @@ def plan(
     config: Config, services: Mapping[str, tuple[int, str]], node: Node | None = None
 ) -> Bootstrap:
     """Return the plan for the process that these services need; `node` is set in a cluster."""
+    users = {_canonical(node.address): "traffic between nodes"} if node else {}
+    _claim(users, "server.listen", [at for at in store_addresses(config) if not at.endswith(":0")])
     names, role = enabled_services(config, services), "control"
     bus = (bus_address(config, node),) if node and names else for_agents(config)
     if not names:
@@ -41,13 +42,13 @@ def plan(
         names, role = tuple(services), "forwarder"
     clients, problems = listening(config, services, names), []
     is_optional = role == "forwarder" and not uses_own_node(config)
-    if is_optional and any(overlap(clients[0], one) for one in store_addresses(config)):
+    if is_optional and _canonical(clients[0]) in users:
         problems = [f"This node forwards no clients to the services: its store uses {clients[0]}"]
         clients = ("127.0.0.1:0",)
     admin = for_administrators(config)
-    _check_distinct(
-        config, {"control.listen": clients, "control.admin_listen": admin, "bus.listen": bus}
-    )
+    _claim(users, "control.listen", clients)
+    _claim(users, "control.admin_listen", admin)
+    _claim(users, "bus.listen", bus)
     addresses = (*clients, *admin, *bus)
     before = ("tls",) if config[ServerSettings].tls_certificate else ()
     control = RoleInstance(
@@ -57,15 +58,17 @@ def plan(
     return Bootstrap(instances, problems=tuple(problems))
 
 
-def _check_distinct(config: Config, settings: Mapping[str, tuple[str, ...]]) -> None:
-    """Refuse an address with two uses: with SO_REUSEPORT, requests would reach either server."""
-    users = {one: "the object store" for one in store_addresses(config) if not one.endswith(":0")}
-    for setting, addresses in settings.items():
-        for address in addresses:
-            # The supervisor reserves one socket per spelling, even with port 0.
-            taken = (one for one in users if one == address or overlap(one, address))
-            if user := users.get(next(taken, "")):
-                section, _, name = setting.partition(".")
-                remedy = f"choose another address with --set {setting}=HOST:PORT"
-                raise ConfigError(section, name, f"{address} is also used by {user}; {remedy}")
-            users[address] = setting
+def _claim(users: dict[str, str], setting: str, addresses: Sequence[str]) -> None:
+    """Record the user of addresses. With SO_REUSEPORT, the kernel would accept a second one."""
+    for address in addresses:
+        if user := users.get(_canonical(address)):
+            section, _, name = setting.partition(".")
+            flag = "--listen " if section == "server" else f"--set {setting}="
+            remedy = f"choose another address with {flag}HOST:PORT"
+            raise ConfigError(section, name, f"{address} is also used for {user}; {remedy}")
+        users[_canonical(address)] = setting
+
+
+def _canonical(address: str) -> str:
+    host, _, port = address.rpartition(":")
+    return f"127.0.0.1:{port}" if host == "localhost" and port != "0" else address

@@ -41,15 +41,6 @@ def reachable(address: str) -> str:
     return f"{source_towards(_ELSEWHERE) or '127.0.0.1'}:{port}"
 
 
-def overlap(first: str, second: str) -> bool:
-    """Return whether listeners on two addresses would compete for connections, without DNS."""
-    (host, _, port), (other, _, other_port) = first.rpartition(":"), second.rpartition(":")
-    if port != other_port or port == "0" or host.startswith("[") != other.startswith("["):
-        return False
-    hosts = {"127.0.0.1" if one == "localhost" else one for one in (host, other)}
-    return len(hosts) == 1 or not hosts.isdisjoint(_EVERY)
-
-
 def source_towards(destination: str) -> str:
     """Return this machine's IP address on its route to another; empty if there is no route."""
     family = socket.AF_INET6 if ":" in destination else socket.AF_INET

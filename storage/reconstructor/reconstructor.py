@@ -322,7 +322,7 @@ class Reconstructor:
         first, last = group[0][0], group[-1][0]
         for voter in self._placement.object(policy.number, first[2:]):
             named: set[bytes] = set()
-            # A page has no upper bound, and a partition may have far fewer records than a page.
+            # A page has no end key, and a partition may have far fewer records than a page.
             start, limit = first, len(group) + 1
             try:
                 while start and start <= last + b"\xff":

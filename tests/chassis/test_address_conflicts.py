@@ -17,11 +17,11 @@ def planned(store, settings, node=None):
     ("store", "settings", "message"),
     [
         ("127.0.0.1:5000", {}, "control.listen=HOST:PORT"),
-        ("127.0.0.1:4998", {"server.nodes": 3}, "127.0.0.1:5000 is also used by the object store"),
-        ("0.0.0.0:80", {"control.listen": "10.0.0.1:80"}, "control.listen="),
-        ("[::1]:80", {"control.admin_listen": "[::]:80"}, "control.admin_listen="),
+        ("127.0.0.1:4998", {"server.nodes": 3}, "127.0.0.1:5000 is also used for server.listen"),
+        ("10.0.0.1:80", {"control.listen": "10.0.0.1:80"}, "control.listen="),
+        ("[::1]:80", {"control.admin_listen": "[::1]:80"}, "control.admin_listen="),
         ("127.0.0.1:80", {"bus.listen": "localhost:80"}, "bus.listen="),
-        ("127.0.0.1:80", {"bus.listen": "0.0.0.0:5000"}, "also used by control.listen"),
+        ("127.0.0.1:80", {"bus.listen": "127.0.0.1:5000"}, "also used for control.listen"),
         ("[::1]:80", {"bus.listen": "[::1]:0", "control.admin_listen": "[::1]:0"}, "bus.listen="),
     ],
 )
@@ -32,10 +32,20 @@ def test_a_shared_address_is_refused(store, settings, message):
 
 @pytest.mark.parametrize(
     ("store", "services"),
-    [("10.0.0.1:80", "10.0.0.2:80"), ("0.0.0.0:80", "[::]:80"), ("127.0.0.1:0", "127.0.0.1:0")],
+    [("0.0.0.0:80", "10.0.0.2:80"), ("127.0.0.1:0", "127.0.0.1:0")],
 )
 def test_distinct_addresses_may_have_the_same_port(store, services):
     assert planned(store, {"control.listen": services}).instances[0].listen == (services,)
+
+
+@pytest.mark.parametrize(
+    ("port", "services", "flag"),
+    [(8080, "storage", "--listen HOST"), (5000, "identity", "--set control.listen=")],
+)
+def test_the_address_for_other_nodes_is_not_shared(port, services, flag):
+    node = NodeIdentity("2" * 32, 1, f"10.0.0.2:{port}")
+    with pytest.raises(ConfigError, match=f"traffic between nodes; .* {flag}"):
+        planned("10.0.0.2:8080", {"control.services": [services]}, node)
 
 
 def test_a_node_without_services_keeps_their_port_for_its_store():

@@ -138,7 +138,7 @@ def test_administrators_have_an_address_of_their_own(cloud: RunningCloud) -> Non
         *("up", "--listen", "127.0.0.1:0", *flags),
         *("--set", f"control.listen={own}", "--set", f"control.admin_listen={own}"),
     )
-    assert f"admin_listen: {own} is also used by control.listen; " in refused.stderr
+    assert f"admin_listen: {own} is also used for control.listen; " in refused.stderr
     cloud.start(*flags, "--set", f"control.admin_listen={own}")
     public, keys = f"127.0.0.1:{port(cloud)}", cloud.credentials()
     assert (keys["OS_AUTH_URL"], keys["OS_INTERFACE"]) == (f"http://{own}/identity/v3", "admin")

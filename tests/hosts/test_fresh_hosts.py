@@ -74,7 +74,7 @@ def from_package(system, build, package):
         {sudo} apt-get -qq install --no-install-recommends pipx gcc python3-dev libssl-dev
         {build}
         {pipx} install {package}
-        atoll version | grep -F {__version__}
+        atoll version | grep -Fx 'atoll {__version__}'
         find {SOURCE} -mindepth 1 -maxdepth 1 ! -name tests -exec rm -r {{}} +
     """)
     packages, services = system.packages(), system.enabled_services()
