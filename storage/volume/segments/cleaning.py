@@ -74,7 +74,7 @@ class Cleaner:
             reader = self._readers.of(now.family)
             for at in range(0, len(sealed), AT_ONCE):
                 some = sealed[at : at + AT_ONCE]
-                await gather(partial(self.store, now.family, places), some)
+                await gather(partial(self.store, now, places), some)
                 change = partial(Register.closed_through, serial=some[-1].serial)
                 await self._catalog.change(now.ref, change, tuple(Phase))
                 self.liveness.request(now.family)
@@ -96,9 +96,9 @@ class Cleaner:
             await walk(reader, pinned, None, found.append, numbers)
         return distinct(np.concatenate(found))
 
-    async def store(self, family: str, needed: Places, listing: Listing) -> None:
+    async def store(self, register: Register, needed: Places, listing: Listing) -> None:
         """Make an object of those among some sorted places that lie in a segment."""
-        first = listing.number << SEGMENT_SHIFT
+        family, first = register.family, listing.number << SEGMENT_SHIFT
         edges = np.array([first - 1, first + (1 << SEGMENT_SHIFT) - 1], np.uint64)
         places = needed[slice(*np.searchsorted(needed, edges, "right"))]
         if not len(places):
@@ -118,12 +118,18 @@ class Cleaner:
                 if lost:
                     await trio.sleep(SECOND_LOOK_S)
                     data, lost = await reader.fetch(some)
+                if lost and not await self._is_listed(register, listing):
+                    return  # the volume was deleted, or another node has closed the segment
                 if lost:  # they stay errors for who reads them, and hold up nothing else
                     log.error("blocks of a volume are lost", segment=name, blocks=len(lost))
                 pieces.append(bytes(data))
                 await trio.lowlevel.checkpoint()
             if not await self._objects.put(name, pieces, old.etag if old else None):
                 raise UnreachableError(f"another node closes segment {name}")
+
+    async def _is_listed(self, register: Register, listing: Listing) -> bool:
+        now = await self._catalog.find(register.ref)
+        return now is not None and any(one.serial == listing.serial for one in now.log)
 
     async def remove(self, register: Register) -> None:
         """Forget a deleted volume, once its clones do not need its open segments."""

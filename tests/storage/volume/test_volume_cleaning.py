@@ -5,6 +5,7 @@ from contextlib import suppress
 from dataclasses import replace
 from itertools import pairwise
 from pathlib import Path
+from unittest.mock import Mock
 
 import numpy as np
 import pytest
@@ -13,9 +14,11 @@ import trio
 from native.volume import BLOCK_BYTES, PAGE_WORDS, SEGMENT_SHIFT, SUM_BITS, Place
 from storage.simulation.volumes.machine import LAYOUT
 from storage.simulation.volumes.objects import ModelObjects
-from storage.volume.errors import DamagedError, NoRoomError
+from storage.volume.errors import DamagedError, MissingError, NoRoomError
 from storage.volume.front.pressure import Pressure
+from storage.volume.front.volume import Volume
 from storage.volume.maintenance import TIDY_S
+from storage.volume.segments import cleaning
 from storage.volume.segments.copies import DeviceRoom, working_bytes
 from storage.volume.segments.layout import ClosedHead, number_of, object_name
 from storage.volume.segments.reading import Reader
@@ -282,3 +285,32 @@ def test_writers_slow_down_gradually():
 def test_the_working_space_is_that_of_a_majority(devices, expected):
     rooms = [DeviceRoom(node, file_system, 0, size) for node, file_system, size in devices]
     assert working_bytes(rooms, 3) == expected
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+async def test_closing_reports_lost_blocks_unless_the_volume_was_deleted(
+    autojump_clock, monkeypatch, is_deleted
+):
+    async def find_then_remove_copies(cleaner, register):
+        places = await find_needed(cleaner, register)
+        if is_deleted:
+            await node.detach()
+            await node.volumes.delete(A)
+            await node.volumes.remove(register.ref)
+        else:
+            await node.volumes.copies.discard(register.sealed[0].copies)
+        node.volumes.readers.of(register.family).forget(register.sealed[0].number)
+        return places
+
+    errors, find_needed = [], cleaning.Cleaner._needed
+    monkeypatch.setattr(cleaning, "log", Mock(error=lambda event, **_: errors.append(event)))
+    monkeypatch.setattr(cleaning.Cleaner, "_needed", find_then_remove_copies)
+    monkeypatch.setattr(Volume, "_close_segments", lambda _: trio.sleep_forever())
+    async with nodes(layout=WIDE) as (node,):
+        await node.write(A, 0, 1)
+        register = await node.register()
+        await node.volumes.route(register.ref).call("checkpoint", True)
+        with suppress(MissingError):
+            await node.volumes.cleaner.close(register)
+        assert errors == ([] if is_deleted else ["blocks of a volume are lost"])
+        assert bool(stored_blocks(node)) != is_deleted
