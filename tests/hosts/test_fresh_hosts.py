@@ -1,12 +1,14 @@
 """From a fresh Debian system to a server that uploads to a bucket, by the README's commands."""
 
 import itertools
+import re
 import shutil
 
 import pytest
 
 from atoll import __version__
 from tests.hosts.fresh_system import PATIENT, SOURCE, USER, FreshSystem
+from tests.pages import ROOT, matches, steps_of
 
 pytestmark = [pytest.mark.long, pytest.mark.process, pytest.mark.root]
 
@@ -43,6 +45,21 @@ def test_a_newcomer_gets_a_server(suite, user, source, tmp_path):
     else:
         from_package(system, *PACKAGES[source])
     shutil.rmtree(system.root)  # over a gigabyte; kept after a failure
+
+
+def test_the_quick_trial_works_as_printed(tmp_path):
+    readme = (ROOT / "README.md").read_text().partition("`make image`")[0]
+    (install,) = re.findall(r"```sh\n(.*?)```", readme, re.DOTALL)
+    _, commands, outputs = zip(*steps_of(readme), strict=True)
+    system = FreshSystem.create("bookworm", tmp_path / "system", USER)
+    system.run("sudo apt-get -qq update")
+    for build, package in (("", "."), *PACKAGES.values()):
+        script = install.replace("install . ", f"install {package} ")
+        system.run(f"cd {SOURCE}\n{build}\n{script}atoll version | grep -Fx 'atoll {__version__}'")
+        output = system.run("\n".join(("set +x", *commands)), is_online=False)
+        assert matches("…".join(("", *(one.strip() for one in outputs))), output), output
+        system.run(f"pipx uninstall atoll; rm -rf atoll-data {SOURCE}/builder")
+    shutil.rmtree(system.root)
 
 
 def use_cloud(system, up, down, environment):
