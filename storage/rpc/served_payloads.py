@@ -96,10 +96,14 @@ class OpenPayloads:
             opened.let_go()
             return other
         self._opened[key] = opened
-        oldest = opened.used_at - UNUSED_S_MAX
-        while len(self._opened) > OPEN_MAX or next(iter(self._opened.values())).used_at < oldest:
-            self._opened.popitem(last=False)[1].let_go()
+        self.expire()
         return opened
+
+    def expire(self) -> None:
+        """Release surplus and idle payloads: a deleted file takes space while it is open."""
+        opened, oldest = self._opened, trio.current_time() - UNUSED_S_MAX
+        while opened and (len(opened) > OPEN_MAX or next(iter(opened.values())).used_at < oldest):
+            opened.popitem(last=False)[1].let_go()
 
     def close(self) -> None:
         """Release all payloads."""

@@ -250,6 +250,7 @@ class _Served:
             await self._wire.rest(settings.heartbeat_s)
             self._wire.check(CALLER_PATIENCE * settings.silence_s_max)
             self.session.trust.check()
+            self.session.expire()
 
     async def _receive(self) -> None:
         wire, queued_bytes_max = self._wire, self._settings.bytes_in_flight_max

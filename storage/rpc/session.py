@@ -21,7 +21,14 @@ class Held(Protocol):
         """Close it immediately. The session has removed it already."""
 
 
-T = TypeVar("T", bound=Held)
+class Cache(Held, Protocol):
+    """Something that all calls of a connection share."""
+
+    def expire(self) -> None:
+        """Close what has not been used for a while."""
+
+
+T = TypeVar("T", bound=Cache)
 
 
 class Session:
@@ -41,7 +48,7 @@ class Session:
         self._waiting = trio.lowlevel.ParkingLot()
         self._held_max = settings.held_max
         self._held: dict[int, Held] = {}
-        self._shared: dict[Callable[[], Held], Held] = {}
+        self._shared: dict[Callable[[], Cache], Cache] = {}
         self._number = 0
 
     def hold(self, thing: Held) -> int:
@@ -73,6 +80,11 @@ class Session:
         if thing is None:
             thing = self._shared[kind] = kind()
         return cast(T, thing)
+
+    def expire(self) -> None:
+        """Close what is cached and idle."""
+        for cache in self._shared.values():
+            cache.expire()
 
     def close(self) -> None:
         """Close everything, because the connection has ended."""

@@ -21,6 +21,7 @@ from storage.model.object import ObjectRecord, Where, object_prefix
 from storage.proxy.payloads.copying import copy_payload
 from storage.replica import reads, scans
 from storage.replica.interface import ReplicaFailedError
+from storage.replica.local_files import LocalPayload
 from storage.rpc import remote_payload
 from storage.rpc.errors import CallRefusedError, WrongDeviceError
 from storage.rpc.message import CALL
@@ -28,6 +29,7 @@ from storage.rpc.peer import Peer
 from storage.rpc.remote import DOUBT_S, RemoteReplica
 from storage.rpc.remote_payload import AHEAD_SIZE_BYTES_MAX, PIECE_SIZE_BYTES, ReadAhead
 from storage.rpc.remote_upload import WINDOW_PIECES
+from storage.rpc.served_payloads import UNUSED_S_MAX
 from storage.rpc.service import Export, ReplicaService
 from storage.rpc.wire import Wire
 from storage.writer.client import CommitUnknownError, DeviceUnavailableError
@@ -229,6 +231,20 @@ async def test_reading_ahead_is_bounded_and_small_ranges_read_nothing_more(
         assert len(asked) == 2 + -(-196 // 16)
         stored.close()
         assert seen.read_ahead._left_bytes == AHEAD_SIZE_BYTES_MAX
+
+
+async def test_an_idle_connection_closes_its_files(autojump_clock, monkeypatch):
+    closed, close = [], LocalPayload.close
+    monkeypatch.setattr(LocalPayload, "close", lambda self: closed.append(close(self)))
+    async with replica_pair() as seen:
+        record, payload = await store(seen, 8)
+        stored = await seen.remote.open_payload(record)
+        await trio.sleep(UNUSED_S_MAX / 2)
+        assert not closed
+        await trio.sleep(UNUSED_S_MAX)
+        assert len(closed) == 1
+        assert bytes(await stored.read_blocks(4, 4)) == four_blocks(payload, 4)
+        stored.close()
 
 
 async def test_a_reader_without_memory_to_read_ahead(autojump_clock: Clock) -> None:
