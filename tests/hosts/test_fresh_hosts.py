@@ -56,7 +56,9 @@ def test_the_quick_trial_works_as_printed(tmp_path):
     for build, package in (("", "."), *PACKAGES.values()):
         script = install.replace("install . ", f"install {package} ")
         system.run(f"cd {SOURCE}\n{build}\n{script}atoll version | grep -Fx 'atoll {__version__}'")
-        output = system.run("\n".join(("set +x", *commands)), is_online=False)
+        output = system.run(
+            "\n".join(("set +x", "unset ATOLL_INTERPRETED", *commands)), is_online=False
+        )
         assert matches("…".join(("", *(one.strip() for one in outputs))), output), output
         system.run(f"pipx uninstall atoll; rm -rf atoll-data {SOURCE}/builder")
     shutil.rmtree(system.root)
