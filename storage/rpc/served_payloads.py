@@ -18,19 +18,22 @@ from storage.rpc.errors import CallRefusedError
 
 OPEN_MAX = 16
 UNUSED_S_MAX = 10.0
+UNFINISHED_S_MAX = 900.0
+"""A slow reader returns after a long pause, and could not reopen a file that was deleted."""
 Key = tuple[object, ...]
 
 
 class _Opened:
     """An open payload. It is closed once it is released and nobody reads it."""
 
-    __slots__ = ("is_let_go", "readers", "size_bytes", "stored", "used_at")
+    __slots__ = ("is_finished", "is_let_go", "readers", "size_bytes", "stored", "used_at")
 
     def __init__(self, stored: StoredPayload, size_bytes: int) -> None:
         self.stored = stored
         self.size_bytes = size_bytes
         self.readers = 0
         self.used_at = trio.current_time()
+        self.is_finished = False
         self.is_let_go = False
 
     def let_go(self) -> None:
@@ -42,8 +45,8 @@ class _Opened:
 class OpenPayloads:
     """Keeps the payloads open that a connection read last, so that their next piece is fast.
 
-    Readers do not depend on this: each of their calls is complete in itself, and may use any
-    connection.
+    Each call is complete in itself, and may use any connection. Only the reader of a deleted
+    payload depends on this.
     """
 
     def __init__(self) -> None:
@@ -77,6 +80,7 @@ class OpenPayloads:
         if not 0 <= first_block * BLOCK_SIZE_BYTES <= opened.size_bytes:
             raise CallRefusedError(f"a payload of {opened.size_bytes} bytes has no such block")
         stored = opened.stored
+        opened.is_finished = (first_block + count) * BLOCK_SIZE_BYTES >= opened.size_bytes
         opened.readers += 1
         try:
             if verify or not isinstance(stored, LocalPayload):
@@ -96,14 +100,17 @@ class OpenPayloads:
             opened.let_go()
             return other
         self._opened[key] = opened
-        self.expire()
+        oldest = opened.used_at - UNUSED_S_MAX
+        while len(self._opened) > OPEN_MAX or next(iter(self._opened.values())).used_at < oldest:
+            self._opened.popitem(last=False)[1].let_go()
         return opened
 
     def expire(self) -> None:
-        """Release surplus and idle payloads: a deleted file takes space while it is open."""
-        opened, oldest = self._opened, trio.current_time() - UNUSED_S_MAX
-        while opened and (len(opened) > OPEN_MAX or next(iter(opened.values())).used_at < oldest):
-            opened.popitem(last=False)[1].let_go()
+        """Release idle payloads, because a deleted file takes space while it is open."""
+        now = trio.current_time()
+        for key, opened in list(self._opened.items()):
+            if now - opened.used_at > (UNUSED_S_MAX if opened.is_finished else UNFINISHED_S_MAX):
+                self._opened.pop(key).let_go()
 
     def close(self) -> None:
         """Release all payloads."""

@@ -29,7 +29,7 @@ from storage.rpc.peer import Peer
 from storage.rpc.remote import DOUBT_S, RemoteReplica
 from storage.rpc.remote_payload import AHEAD_SIZE_BYTES_MAX, PIECE_SIZE_BYTES, ReadAhead
 from storage.rpc.remote_upload import WINDOW_PIECES
-from storage.rpc.served_payloads import UNUSED_S_MAX
+from storage.rpc.served_payloads import UNFINISHED_S_MAX, UNUSED_S_MAX
 from storage.rpc.service import Export, ReplicaService
 from storage.rpc.wire import Wire
 from storage.writer.client import CommitUnknownError, DeviceUnavailableError
@@ -233,17 +233,20 @@ async def test_reading_ahead_is_bounded_and_small_ranges_read_nothing_more(
         assert seen.read_ahead._left_bytes == AHEAD_SIZE_BYTES_MAX
 
 
-async def test_an_idle_connection_closes_its_files(autojump_clock, monkeypatch):
+@pytest.mark.parametrize(("first", "idle_s"), [(4, UNUSED_S_MAX), (0, UNFINISHED_S_MAX)])
+async def test_an_idle_connection_closes_its_files(autojump_clock, monkeypatch, first, idle_s):
+    """A reader that has not reached the end may be slow, and cannot reopen a deleted file."""
     closed, close = [], LocalPayload.close
     monkeypatch.setattr(LocalPayload, "close", lambda self: closed.append(close(self)))
     async with replica_pair() as seen:
         record, payload = await store(seen, 8)
         stored = await seen.remote.open_payload(record)
-        await trio.sleep(UNUSED_S_MAX / 2)
+        await stored.read_blocks(first, 4)
+        await trio.sleep(idle_s - UNUSED_S_MAX / 2)
         assert not closed
         await trio.sleep(UNUSED_S_MAX)
         assert len(closed) == 1
-        assert bytes(await stored.read_blocks(4, 4)) == four_blocks(payload, 4)
+        assert bytes(await stored.read_blocks(2, 4)) == four_blocks(payload, 2)
         stored.close()
 
 
