@@ -55,7 +55,8 @@ def test_the_quick_trial_works_as_printed(tmp_path):
     system.run("sudo apt-get -qq update")
     for build, package in (("", "."), *PACKAGES.values()):
         script = install.replace("install . ", f"install {package} ")
-        system.run(f"cd {SOURCE}\n{build}\n{script}atoll version | grep -Fx 'atoll {__version__}'")
+        system.run(f"cd {SOURCE}\n{build}\nsudo chown -R {USER} /srv")  # git checks the owner
+        system.run(f"cd {SOURCE}\n{script}atoll version | grep -Fx 'atoll {__version__}'")
         output = system.run(
             "\n".join(("set +x", "unset ATOLL_INTERPRETED", *commands)), is_online=False
         )
