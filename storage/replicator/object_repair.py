@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from contextlib import nullcontext, suppress
-from itertools import islice
+from itertools import groupby
 from typing import Literal
 
 import trio
@@ -157,18 +157,49 @@ class ObjectRepair:
             if held.get(one.name_hash) != one:
                 differing.append(one)
         lacking = await self._sort_out(span, differing)
-        while lacking:
-            page = list(islice(lacking, BUNDLE_NAMES_MAX))
+        # An established voter can wait for a name to age, unless it sees that the writes continue.
+        is_new = span.is_arriving or not self._local.is_filled
+        recent = {one.name_hash for one in held.values() if one.changed > span.until}
+        busy = {
+            one.name_hash: one
+            for one in differing
+            if one.changed > span.until and one.name_hash not in lacking
+            if is_new or one.name_hash in recent
+        }
+        pending = [*lacking, *busy]
+        while page := pending[:BUNDLE_NAMES_MAX]:
             done, copies = await span.peer.read(reads.BUNDLE, span.policy, page)
             _, ours = await self._local.read(
                 reads.BUNDLE,
                 span.policy,
                 [name_hash for name_hash in page[:done] if name_hash in held],
             )
-            decided = _decided(span.policy, copies, lacking)
-            await self._take(span, _lacking(copies, ours), decided)
-            for name_hash in page[: max(1, done)]:
-                del lacking[name_hash]
+            whole = [copy for copy in copies if copy.name_hash in lacking]
+            await self._take(span, _lacking(whole, ours), _decided(span.policy, whole, lacking))
+            older = [
+                copy
+                for copy in _lacking([one for one in copies if one.name_hash in busy], ours)
+                if copy.record.changed < busy[copy.name_hash].changed
+                and span.is_settled(copy.record.changed)
+            ]
+            for name_hash, versions in groupby(older, lambda copy: copy.name_hash):
+                await self._take_versions(span, busy[name_hash], list(versions))
+            del pending[: max(1, done)]
+
+    async def _take_versions(self, span: Span, name: NameDigest, copies: Sequence[Copy]) -> None:
+        """Copy old versions of a name that may never be old, or equal on a majority, as a whole."""
+        if not (span.others or self._local.is_filled):  # `_sort_out` has noted the listing as owed
+            await self._take(span, copies, frozenset())
+            return
+        prefix, votes = object_prefix(span.policy, name.name_hash), Counter[int]()
+        for other in span.others:
+            with suppress(ReplicaFailedError):
+                records = await other.read(reads.RECORDS, prefix)
+                votes.update(record_digest(prefix, record) for record in records)
+        decided = [one for one in copies if votes[record_digest(prefix, one.record)] >= span.needed]
+        await self._take(span, decided, {name.name_hash})
+        if len(decided) < len(copies) and await self._settle(span, name) != "moved":
+            span.report.failed += 1  # the next pass sees the result
 
     async def _sort_out(
         self, span: Span, differing: Sequence[NameDigest]
