@@ -24,6 +24,7 @@ from storage.model.version_rows import versions_id
 from storage.replica import reads
 from storage.replica.interface import Replica
 from storage.replicator.row_repair import read_rows
+from storage.rpc.bundles import read_bundle
 
 T = TypeVar("T")
 Arguments = TypeVarTuple("Arguments")
@@ -62,9 +63,7 @@ class Elsewhere:
             {one.name_hash for one in self._ask(marks_of, self._replica, policy, number)}
         )
         while names:
-            done, copies = self._ask(
-                self._replica.read, reads.BUNDLE, policy, names[:BUNDLE_NAMES_MAX]
-            )
+            done, copies = self._ask(read_bundle, self._replica, policy, names[:BUNDLE_NAMES_MAX])
             names = names[max(1, done) :]
             for copy in copies:
                 record = copy.record

@@ -23,6 +23,7 @@ from storage.replica import reads
 from storage.replica.interface import Replica
 from storage.replica.latencies import Latencies
 from storage.replica.local import LocalReplica
+from storage.rpc.bundles import read_bundle
 
 DAMAGES_A_ROUND = 256
 REPAIRS_AT_ONCE = 8
@@ -124,7 +125,7 @@ class DamageRepair:
                 continue
             source, meter = self._replicas[number], self._latencies.meter(number)
             with isolate(f"the object with hash {name_hash.hex()} on device {number}"):
-                _, copies = await source.read(reads.BUNDLE, policy, [name_hash])
+                _, copies = await read_bundle(source, policy, [name_hash])
                 for copy in copies:
                     if copy.record.version_id != damage.version_id or copy.is_hollow:
                         continue

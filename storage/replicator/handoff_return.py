@@ -34,6 +34,7 @@ from storage.replica.interface import Replica, ReplicaFailedError
 from storage.replica.local import LocalReplica
 from storage.replicator.obsolete import ObsoleteRecords
 from storage.replicator.shares import awaited_ranges, foreign_ranges
+from storage.rpc.bundles import read_bundle
 from storage.writer.client import COMMIT_DEADLINE_S, CommitUnknownError, DeviceUnavailableError
 
 _RETURNED = Branch("handoff: a name was returned to its voters and removed here")
@@ -226,7 +227,7 @@ class HandoffReturn:
         report: ReturnReport,
     ) -> set[bytes]:
         """Copy to a voter the records that it lacks; return the names that it holds completely."""
-        _, theirs = await voter.read(reads.BUNDLE, policy, sorted(wanted))
+        _, theirs = await read_bundle(voter, policy, sorted(wanted))
         held = {(one.name_hash, one.record.version_id): one for one in theirs}
         whole = set(wanted)
         for copy in ours:

@@ -38,6 +38,7 @@ from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
 from storage.replica.local import LocalReplica
 from storage.replicator.filling import Filling
+from storage.rpc.bundles import read_bundle
 from storage.writer.client import COMMIT_DEADLINE_S, CommitUnknownError, DeviceUnavailableError
 
 SPAN_RANGES_MAX = 64
@@ -164,11 +165,11 @@ class ObjectRepair:
             one.name_hash: one
             for one in differing
             if one.changed > span.until and one.name_hash not in lacking
-            if is_new or one.name_hash in recent
+            if is_new or (one.name_hash in recent and await self._lacks_old_version(span, one))
         }
         pending = [*lacking, *busy]
         while page := pending[:BUNDLE_NAMES_MAX]:
-            done, copies = await span.peer.read(reads.BUNDLE, span.policy, page)
+            done, copies = await read_bundle(span.peer, span.policy, page)
             _, ours = await self._local.read(
                 reads.BUNDLE,
                 span.policy,
@@ -186,16 +187,32 @@ class ObjectRepair:
                 await self._take_versions(span, busy[name_hash], list(versions))
             del pending[: max(1, done)]
 
+    async def _lacks_old_version(self, span: Span, name: NameDigest) -> bool:
+        """Compare without payloads, because most such names differ only by a write in flight."""
+        prefix = object_prefix(span.policy, name.name_hash)
+        try:
+            theirs = await span.peer.read(reads.RECORDS, prefix)
+        except ReplicaFailedError:
+            return False
+        ours = {one.version_id: one for one in await self._local.read(reads.RECORDS, prefix)}
+        return any(
+            one.version_id not in ours or outranks(one, ours[one.version_id])
+            for one in theirs
+            if one.changed <= span.until
+        )
+
     async def _take_versions(self, span: Span, name: NameDigest, copies: Sequence[Copy]) -> None:
         """Copy old versions of a name that may never be old, or equal on a majority, as a whole."""
-        if not (span.others or self._local.is_filled):  # `_sort_out` has noted the listing as owed
-            await self._take(span, copies, frozenset())
-            return
-        prefix, votes = object_prefix(span.policy, name.name_hash), Counter[int]()
+        prefix, votes, heard = object_prefix(span.policy, name.name_hash), Counter[int](), 0
         for other in span.others:
             with suppress(ReplicaFailedError):
                 records = await other.read(reads.RECORDS, prefix)
                 votes.update(record_digest(prefix, record) for record in records)
+                heard += 1
+        if heard < span.needed and not self._local.is_filled:  # as in `_sort_out`
+            await self._filling.owe_listing(span)
+            await self._take(span, copies, frozenset())
+            return
         decided = [one for one in copies if votes[record_digest(prefix, one.record)] >= span.needed]
         await self._take(span, decided, {name.name_hash})
         if len(decided) < len(copies) and await self._settle(span, name) != "moved":
@@ -235,17 +252,15 @@ class ObjectRepair:
             except ReplicaFailedError:
                 if not is_filled:
                     await self._filling.owe_listing(span)
-                    return {
-                        one.name_hash: None for one in differing if span.is_settled(one.changed)
-                    }
+                    return await self._select_old(span, differing)
         if not (span.others or is_filled):
             await self._filling.owe_listing(span)
         lacking: dict[bytes, bytes | None] = {}
         for one in differing:
             is_decided = known[one] >= span.needed
             if not (waits or is_decided or span.is_settled(one.changed)):
-                if span.is_arriving and known[one]:
-                    await self._settle(span, one)  # as a reader does; the next pass sees the result
+                if span.is_arriving or span.others:
+                    await self._settle_young(span, one)
                 continue
             if (span.others or is_filled) and not known[one]:
                 _ALONE.reached()
@@ -255,6 +270,23 @@ class ObjectRepair:
                     continue
             lacking[one.name_hash] = one.digest if is_decided else None
         return lacking
+
+    async def _select_old(
+        self, span: Span, differing: Sequence[NameDigest]
+    ) -> dict[bytes, bytes | None]:
+        """Return the names that a device without a vote copies while a voter is silent."""
+        old: dict[bytes, bytes | None] = {}
+        for one in differing:
+            if span.is_settled(one.changed):
+                old[one.name_hash] = None
+            elif len(span.others) > span.needed:  # a majority can do without the silent voter
+                await self._settle_young(span, one)
+        return old
+
+    async def _settle_young(self, span: Span, name: NameDigest) -> None:
+        """Settle a write as a reader does: it may hide an acknowledged one from a new voter."""
+        if await self._settle(span, name) == "failed":
+            span.report.failed += 1
 
     async def _settle(self, span: Span, name: NameDigest) -> Literal["settled", "moved", "failed"]:
         """Bring the records of a name to a majority, or take them back.

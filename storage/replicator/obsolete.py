@@ -16,6 +16,7 @@ from storage.model.object import object_prefix
 from storage.model.timestamp import DRIFT_MS_MAX, milliseconds
 from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
+from storage.rpc.bundles import read_bundle
 
 
 class ObsoleteRecords:
@@ -49,7 +50,7 @@ class ObsoleteRecords:
 
 
 async def _unknown_to(voter: Replica, policy: int, copies: Sequence[Copy]) -> list[Copy]:
-    _, theirs = await voter.read(reads.BUNDLE, policy, sorted({one.name_hash for one in copies}))
+    _, theirs = await read_bundle(voter, policy, sorted({one.name_hash for one in copies}))
     held = {(one.name_hash, one.record.version_id) for one in theirs}
     unknown = []
     for copy in copies:
