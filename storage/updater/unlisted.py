@@ -22,6 +22,7 @@ from storage.model.listing import Query
 from storage.model.object import PREFIX_SIZE_BYTES, ObjectRecord, object_prefix
 from storage.model.shards import shard_map
 from storage.model.timestamp import Timestamp
+from storage.model.version_rows import object_row
 from storage.proxy.store import Store
 from storage.replica import reads
 from storage.replica.local import LocalReplica
@@ -125,9 +126,4 @@ async def _is_listed(store: Store, container: ContainerRecord, name: str) -> boo
     row = entries[0].row if entries and entries[0].name == name else None
     if record is None or row is None:
         return record is None and row is None
-    return (row.etag, row.size_bytes, row.content_type, row.modified) == (
-        record.etag,
-        record.size_bytes,
-        record.content_type,
-        record.modified,
-    )
+    return row == object_row(record, row.timestamp, row.policy)

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+from unittest.mock import AsyncMock
+
 import pytest
 import trio
 import trio.testing
@@ -85,3 +88,31 @@ async def test_devices_forget_what_was_listed(
             await trio.sleep(2 * CLEAR_INTERVAL_S)
             assert notes_of(memory) == 0
             nursery.cancel_scope.cancel()
+
+
+async def test_the_lost_row_of_a_transition_is_repaired(monkeypatch):
+    """A transition changes neither the ETag, nor the size, nor the modification time."""
+
+    async def follow_or_die(writes, target, *more):
+        if target.container.name == "c":
+            died.append(target.object_name)
+            raise DiedError
+        await follow(writes, target, *more)
+
+    follow, died = Writes._follow, []
+    async with memory_store(devices=4, policies=("hot=1", "cold=1,class=GLACIER")) as memory:
+        store = memory.store
+        await store.create_container("a", "c", {})
+        container = await store.container("a", "c")
+        records = [await store.put_object(container, one, PLAIN, BytesBody(b"x")) for one in NAMES]
+        monkeypatch.setattr(Writes, "_follow", follow_or_die)
+        for record in records:
+            with suppress(DiedError):
+                await store.transitions.move(container, record, "GLACIER", 1)
+        monkeypatch.undo()
+        monkeypatch.setattr(store, "relist", AsyncMock(wraps=store.relist))
+        memory.world.clock.offset_ns += (ROW_PATIENCE_S + 1) * 10**9
+        await settle_due(memory.world, store, [one.replica for one in memory.devices.values()])
+        assert (await store.counters(container)).size_bytes == len(NAMES)
+        assert died
+        assert {call.args[1] for call in store.relist.call_args_list} == set(died)
