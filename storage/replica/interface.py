@@ -34,6 +34,12 @@ class ReplicaFailedError(UnavailableError):
         super().__init__(f"device {device}: {reason}")
 
 
+def is_too_large(error: UnavailableError) -> bool:
+    """Return whether a read failed because its answer exceeds the largest message between nodes."""
+    # The protocol has no error number for this, but all releases use these words.
+    return "bytes is over the limit" in str(error)
+
+
 class StoredPayload(Protocol):
     """An open payload on one device."""
 

@@ -8,10 +8,7 @@ from storage.device.comparison import Copy
 from storage.device.payload import PayloadDamagedError
 from storage.model.object import Where, object_prefix
 from storage.replica import reads
-from storage.replica.interface import Replica, ReplicaFailedError
-
-_TOO_LARGE = "bytes is over the limit"
-"""The protocol has no error number for this refusal, but all releases use these words."""
+from storage.replica.interface import Replica, ReplicaFailedError, is_too_large
 
 
 async def read_bundle(replica: Replica, policy: int, names: list[bytes]) -> tuple[int, list[Copy]]:
@@ -19,7 +16,7 @@ async def read_bundle(replica: Replica, policy: int, names: list[bytes]) -> tupl
     try:
         return await replica.read(reads.BUNDLE, policy, names)
     except ReplicaFailedError as error:
-        if not (names and _TOO_LARGE in str(error)):
+        if not (names and is_too_large(error)):
             raise
     if len(names) > 1:
         return await read_bundle(replica, policy, names[: len(names) // 2])

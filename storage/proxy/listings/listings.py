@@ -26,7 +26,7 @@ from storage.proxy.agreement.quorum import majority
 from storage.proxy.agreement.voters import Voters
 from storage.proxy.listings.merging import SPARE_ROWS, walk_merged
 from storage.replica import reads
-from storage.replica.interface import Replica, ReplicaFailedError
+from storage.replica.interface import Replica, ReplicaFailedError, is_too_large
 
 REPAIR_ROWS_MAX = 1000
 _MERGED = Branch("rows: replicas differed, a listing merged them")
@@ -127,7 +127,12 @@ async def _list(
         everyone: whether to ask all in any case.
     """
     if len(numbers) == 1:
-        return await voters.read_only_one(numbers[0], ask)
+        try:
+            return await voters.read_only_one(numbers[0], ask)
+        except UnavailableError as error:
+            if not is_too_large(error):
+                raise
+        return await walk_merged([voters.replicas[numbers[0]]], 1, 1, owner_ids, work, page)
 
     async def count(replica: Replica) -> list[Counters]:
         return [await replica.read(reads.COUNTERS, owner_id) for owner_id in owner_ids]
