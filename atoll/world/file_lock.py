@@ -6,7 +6,7 @@ import errno
 import fcntl
 import os
 import select
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -33,13 +33,28 @@ def lock_folder(folder: Path, wait_ms: int) -> Iterator[None]:
     Raises:
         OSError: it cannot be opened, or stays locked.
     """
+    flags = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
+    with lock_path(folder, lambda: os.open(folder, flags), wait_ms):
+        yield
+
+
+@contextmanager
+def lock_path(path: Path, opener: Callable[[], int], wait_ms: int) -> Iterator[int]:
+    """Yield a locked descriptor of what is at a path now; see `lock_folder`."""
     while True:
-        fd = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        fd = opener()
         try:
             if not try_lock(fd, wait_ms):
                 raise TimeoutError(errno.ETIMEDOUT, "timed out waiting for another process")
-            if os.path.samestat(os.fstat(fd), folder.stat()):
-                yield
+            if _is_at(fd, path):
+                yield fd
                 return
         finally:
             os.close(fd)
+
+
+def _is_at(fd: int, path: Path) -> bool:
+    try:
+        return os.path.samestat(os.fstat(fd), path.stat())
+    except FileNotFoundError:
+        return False

@@ -12,14 +12,14 @@ import struct
 import threading
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
 from typing_extensions import Buffer
 
 from atoll.linux import read_cached
 from atoll.world.early_sync import EarlySync
-from atoll.world.file_lock import lock_folder
+from atoll.world.file_lock import lock_folder, lock_path
 from atoll.world.interface import (
     BlockFile,
     DiskError,
@@ -384,15 +384,15 @@ class RealDisk:
     def replace(self, path: Path, data: bytes) -> None:
         """Replace a small file: write and sync a file beside it, then rename it."""
         fresh = path.with_name(path.name + ".new")
+        flags = os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC
         try:
-            fd = open_shared(fresh, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
-            file = RealFile(fd, fresh)
-            try:
-                file.write(data)
-                file.sync()
-            finally:
-                file.close()
-            os.rename(fresh, path)
+            # Processes take turns; a name for each would leave files behind after crashes.
+            with lock_path(fresh, lambda: open_shared(fresh, flags, 0o600), LOCK_WAIT_MS_MAX) as fd:
+                os.ftruncate(fd, 0)
+                with closing(RealFile(os.dup(fd), fresh)) as file:
+                    file.write(data)
+                    file.sync()
+                os.rename(fresh, path)
         except OSError as error:
             raise disk_error("replace", path, error) from error
         self.sync_folder(path.parent)

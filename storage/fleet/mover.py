@@ -26,7 +26,7 @@ from storage.node.node import Node
 from storage.node.peers import RINGS
 from storage.node.report import REPORT_DEADLINE_S, Ask, ask_nodes, devices_up, facts_of_all
 from storage.placement.rings import Rings, check_successor, write_rings
-from storage.placement.rings_file import RingsFile, Stage
+from storage.placement.rings_file import RingsFile, Stage, read_epoch
 from storage.rpc.errors import RpcError
 
 INTERVAL_S = 0.5
@@ -170,5 +170,8 @@ def install_rings(world: World, node: Node, folder: Path, file: RingsFile) -> No
     ours, cluster_id = node.follower.rings, node.cluster.cluster_id
     if file.epoch > ours.file.epoch:
         check_successor(ours, file, cluster_id, "new rings")
-        write_rings(world.disk, folder, file)
+        with world.disk.locked(folder):  # commands store rings too, and `ours` lags behind
+            if read_epoch(world.disk, folder) > file.epoch:
+                return
+            write_rings(world.disk, folder, file)
         log.info("rings stored", epoch=file.epoch, stage=file.stage.name.lower())

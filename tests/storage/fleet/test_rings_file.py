@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from blake3 import blake3
@@ -11,6 +12,7 @@ from hypothesis import strategies as st
 from atoll.errors import RefusedError
 from atoll.world.simulated import MemoryDisk
 from ring.builder import Builder
+from storage.fleet.mover import install_rings
 from storage.placement.rings import check_successor, read_rings, write_rings
 from storage.placement.rings_file import FILE_NAME, RingsFile, Stage, read_epoch
 from tests.storage.fleet.fleet_samples import CLUSTER_ID, add, begin, first_rings
@@ -72,3 +74,12 @@ def test_a_damaged_file_stops_the_node_and_stays_as_it_is() -> None:
     with pytest.raises(RefusedError, match=f"{FILE_NAME}: damaged or cut short"):
         read_rings(disk, RINGS)
     assert disk.entries(RINGS) == [FILE_NAME]
+
+
+def test_a_slow_process_does_not_replace_newer_rings() -> None:
+    disk, rings = MemoryDisk(), first_rings(3, 3)
+    disk.make_folder(RINGS)
+    node = Mock(follower=Mock(rings=rings), cluster=Mock(cluster_id=CLUSTER_ID))
+    for epoch in (9, 8):
+        install_rings(Mock(disk=disk), node, RINGS, replace(rings.file, epoch=epoch))
+    assert read_epoch(disk, RINGS) == 9
