@@ -35,7 +35,7 @@ from storage.placement.voters import Placement, of_range
 from storage.proxy.agreement.quorum import majority
 from storage.proxy.store import Store
 from storage.replica import reads
-from storage.replica.interface import Replica, ReplicaFailedError
+from storage.replica.interface import Replica, ReplicaFailedError, is_too_large
 from storage.replica.local import LocalReplica
 from storage.replicator.filling import Filling
 from storage.rpc.bundles import read_bundle
@@ -192,8 +192,10 @@ class ObjectRepair:
         prefix = object_prefix(span.policy, name.name_hash)
         try:
             theirs = await span.peer.read(reads.RECORDS, prefix)
-        except ReplicaFailedError:
-            return False
+        except ReplicaFailedError as error:
+            if not is_too_large(error):
+                raise
+            return False  # one such name must not end the pass
         ours = {one.version_id: one for one in await self._local.read(reads.RECORDS, prefix)}
         return any(
             one.version_id not in ours or outranks(one, ours[one.version_id])
@@ -229,8 +231,8 @@ class ObjectRepair:
         may be no majority to settle anything, and the device is compared again later.
 
         Records that are so young that they may still be taken back are left alone. But a device
-        that is being filled, or is new to these ranges, takes them if a majority has them. So it
-        need not wait until the last writes are old enough.
+        that is being filled, or is new to these ranges, takes them if a majority has them, and
+        settles them otherwise. So it need not wait until the last writes are old enough.
 
         Returns:
             The names to copy, by hash; each has its digest if a majority has the same records, else
