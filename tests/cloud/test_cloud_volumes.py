@@ -84,7 +84,7 @@ def test_fio_finds_what_it_wrote(running: RunningCloud) -> None:
 
 
 @pytest.mark.slow
-def test_guests_outlive_the_process_that_serves_them(cloud: RunningCloud) -> None:
+def test_guests_outlive_the_process_that_serves_them(cloud: RunningCloud, tmp_path: Path) -> None:
     """What a guest does while the process is killed is all there, and it sees no error."""
     cloud.start()
     volume(cloud, "create", "disk", "--size", "64M")
@@ -92,21 +92,21 @@ def test_guests_outlive_the_process_that_serves_them(cloud: RunningCloud) -> Non
     writes = [f"write -P {1 + i % 250} {i * 64}k 64k" for i in range(1000)]
     flushes = [command for one in writes for command in (one, "flush")]
     commands = [part for command in flushes for part in ("-c", command)]
-    guest = subprocess.Popen(
-        ["qemu-io", "--image-opts", options(uri), *commands],
-        stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT,
-        text=True,
-    )
+    with (tmp_path / "output").open("w") as file:  # blocked on a full pipe, it would not reconnect
+        guest = subprocess.Popen(
+            ["qemu-io", "--image-opts", options(uri), *commands], stdout=file, stderr=file
+        )
     try:
         for _ in range(3):
             wait_for(
                 lambda: ask(cloud, lambda it: it.get("disk")).clients or guest.poll() is not None
             )
             cloud.kill("nbd")
-        output, _ = guest.communicate(timeout=120)
+        guest.wait(timeout=120)
     finally:
         guest.kill()
+        guest.wait()
+    output = (tmp_path / "output").read_text()
     assert (guest.returncode, output.count("wrote 65536/65536")) == (0, 1000), output[-2000:]
     reads = [f"read -P {1 + i % 250} {i * 64}k 64k" for i in range(1000)]
     commands = [part for command in reads for part in ("-c", command)]
