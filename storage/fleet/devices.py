@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -21,6 +22,7 @@ from storage.device.sizes import RANGES_MAX, payload_bytes
 from storage.device.space import DeviceSpace, measure_new_folder
 from storage.fleet.index_location import check_option, former_home, parent_for
 from storage.model.features import LISTING_CLASSES, TIERS
+from storage.model.index import IndexFailedError
 from storage.model.policies import Policies
 from storage.model.sums import position_of, range_numbers
 from storage.node.change import next_step
@@ -121,7 +123,7 @@ async def _sizes_on(
         local = node.local.by_number.get(device)
         if local is not None and local.replica.failed is None:
             await trio.lowlevel.checkpoint()  # a keeper has other duties
-            with local.index.snapshot() as snapshot:
+            with suppress(IndexFailedError), local.index.snapshot() as snapshot:
                 return [payload_bytes(snapshot, policy, one) for one in ranges]
     failure = ""
     for device in (

@@ -266,20 +266,33 @@ class LocalDevices:
         self.exports[number] = Export(device.device_id, device.replica)
         return None
 
+    def commit_counts(self) -> dict[int, tuple[str, int]]:
+        """Return each device's id and number of commits; stop using those that cannot be read."""
+        counts = {}
+        for number, device in self.by_number.items():
+            try:
+                counts[number] = device.device_id, device.index.commits()
+            except IndexFailedError as error:
+                if device.replica.failed is None:  # reopening it repeats the check for a rollback
+                    device.replica.failed = f"its index cannot be read: {error}"
+                    log.error("device failed", device=number, reason=device.replica.failed)
+        return counts
+
     def look_back(self) -> None:
         """Record how many commits each device has made; fail devices that had made more before."""
-        for number, device in self.by_number.items():
-            if device.replica.failed is None:
-                device.replica.failed = self._doubt(number, device.device_id, device.index)
+        for number, (device_id, commits) in self.commit_counts().items():
+            replica = self.by_number[number].replica
+            if replica.failed is None:
+                replica.failed = self._doubt(number, device_id, commits)
 
-    def _doubt(self, number: int, device_id: str, index: Index) -> str | None:
+    def _doubt(self, number: int, device_id: str, commits: int) -> str | None:
         """Fail a device that was set back to an earlier state, and return the reason.
 
         A node that is the only one cannot get the lost data from others, so it trusts its devices.
         """
         if not self._identity.address:
             return None
-        reason = self._past.learn(number, device_id, index.commits())
+        reason = self._past.learn(number, device_id, commits)
         if reason is not None:
             log.error("device failed", device=number, reason=reason)
             with suppress(DiskError):  # the other processes of this node notice it the same way
@@ -290,7 +303,7 @@ class LocalDevices:
         description = folder.check(self._cluster.cluster_id, number)
         try:
             index = folder.open_index(description)
-            if reason := self._doubt(number, description.device_id, index):
+            if reason := self._doubt(number, description.device_id, index.commits()):
                 index.close()
                 raise RefusedError(f"{folder.root}: the device was failed: {reason}")
             with index.snapshot() as snapshot:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from functools import cache, partial
 from pathlib import Path
@@ -33,7 +33,7 @@ from storage.device.lmdb_index import LmdbIndex
 from storage.device.sizes import RANGES_MAX, payload_bytes
 from storage.model.errors import StoreError
 from storage.model.features import SHARDS
-from storage.model.index import OpenIndex
+from storage.model.index import IndexFailedError, OpenIndex
 from storage.model.path import PathHasher
 from storage.model.timestamp import ZERO, HybridClock, process_id
 from storage.node.clock_watch import ClockWatch
@@ -298,8 +298,9 @@ async def spare_indexes(local: LocalDevices, intakes: Intakes) -> None:
     usual = intakes.inline_size_bytes_max
     while True:
         devices = local.by_number.values()
-        is_scarce = any(one.index.is_half_full() for one in devices if one.replica.failed is None)
-        intakes.inline_size_bytes_max = min(usual, SCARCE_INLINE_BYTES) if is_scarce else usual
+        with suppress(IndexFailedError):  # the device is about to be failed
+            is_scarce = any(one.index.is_half_full() for one in devices if not one.replica.failed)
+            intakes.inline_size_bytes_max = min(usual, SCARCE_INLINE_BYTES) if is_scarce else usual
         await rest(INDEX_LOOK_INTERVAL_S)
 
 
@@ -315,10 +316,7 @@ def node_handlers(node: Node, world: World, ask: Ask, survey: Survey) -> dict[st
     exports = node.local.exports
 
     async def stand(_: Session, arguments: tuple[Any, ...], __: bytes | memoryview) -> Reply:
-        devices = {
-            number: (device.device_id, device.index.commits())
-            for number, device in node.local.by_number.items()
-        }
+        devices = node.local.commit_counts()
         wall_ns, latest_ms = world.clock.wall_ns(), node.clock.latest_ms
         past = node.past.of(arguments[0])
         return Reply((devices, node.epochs.current, wall_ns, latest_ms, past))

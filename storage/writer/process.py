@@ -18,7 +18,7 @@ from atoll.master_secrets import MasterSecrets
 from atoll.roles import RoleContext
 from atoll.status import MEASURES
 from atoll.ticking import rest
-from atoll.world import DiskError, World
+from atoll.world import DiskError, ExhaustedError, World
 from atoll.world.media import describe_disk
 from storage.data_folder import StorageFolder
 from storage.device.events import has_events
@@ -88,6 +88,13 @@ async def main(context: RoleContext, open_index: OpenIndex = LmdbIndex) -> None:
         folder.fail(reason)
         advice = remedy(context.index)
         raise RefusedError(f"{folder.root}: the device was failed: {reason}; {advice}") from errors
+    except* IndexFailedError:
+        try:  # a commit may notice the loss of a disk before `_watch_folder` does
+            folder.check_index(description)
+        except RefusedError as refusal:
+            if not isinstance(refusal.__cause__, ExhaustedError):
+                raise
+        raise
 
 
 def _restore_folders(world: World, folder: DeviceFolder) -> None:

@@ -8,6 +8,7 @@ from types import SimpleNamespace
 from typing import cast
 
 import pytest
+import trio
 
 from atoll.world import real_world
 from storage.data_folder import StorageFolder
@@ -15,6 +16,7 @@ from storage.device.folder import DeviceFolder
 from storage.device.lmdb_index import LmdbIndex
 from storage.model.index import TABLES
 from storage.node.local_devices import LocalDevices
+from storage.node.node import spare_indexes
 from storage.placement.node_file import ALONE, NodeIdentity
 from storage.placement.rings import Rings
 from storage.placement.rollback import CommitHistory
@@ -104,6 +106,21 @@ async def test_others_tell_a_node_that_forgot_it_too(data: StorageFolder) -> Non
     devices._past.hear(told)
     devices.look_back()
     assert "it was set back" in (devices.by_number[0].replica.failed or "")
+    devices.close()
+
+
+async def test_an_index_that_vanishes_after_compaction_fails_only_its_device(data):
+    data.past.unlink()
+    devices = await devices_of(data, ONE_OF_SEVERAL)
+    device = devices.by_number[0]
+    device.index._environment.set_flag(True)
+    device.index.folder.rename(data.root / "unmounted")
+    with trio.move_on_after(0.01):
+        await spare_indexes(local=devices, intakes=SimpleNamespace(inline_size_bytes_max=4096))
+    devices.look_back()
+    assert "No such file" in device.replica.failed
+    assert devices.commit_counts() == {}
+    assert device.folder.failure() is None  # it may be mounted again
     devices.close()
 
 

@@ -16,10 +16,12 @@ from storage.device.folder import LOOKS_FAILED_MAX, DeviceFolder, FolderWatch
 from storage.device.memory_index import MemoryIndex
 from storage.fleet.devices import format_device
 from storage.fleet.index_location import move_index
+from storage.model.index import IndexFailedError
 from storage.node.running import read_config
 from storage.preflight import conditions
 from storage.processes.bootstrap import prepare
 from storage.salvage_cli import device_group
+from storage.writer import process
 from storage.writer.writer import Writer
 from tests.storage.device.test_salvage import BODIES, WORLD, damaged_device, empty_device, readable
 from tests.storage.storage_samples import Samples
@@ -69,6 +71,24 @@ def test_new_devices_share_the_folders_and_fail_with_them(folders):
     devices[1].index_link.rename(devices[0].index_link)
     with pytest.raises(RefusedError, match="another index"):
         opened(devices[0])
+
+
+@pytest.mark.parametrize(("is_lost", "error"), [(True, RefusedError), (False, IndexFailedError)])
+async def test_a_failed_commit_is_no_crash_if_the_disk_is_lost(
+    folders, monkeypatch, is_lost, error
+):
+    data, ssd, _ = folders
+    create(data, 1, ssd)
+
+    async def fail(context, folder, index, description):
+        index.close()
+        if is_lost:
+            ssd.rename(data / "unmounted")
+        raise IndexFailedError
+
+    monkeypatch.setattr(process, "_serve", fail)
+    with pytest.RaisesGroup(error, allow_unwrapped=True):
+        await process.main(SimpleNamespace(data=data, world=WORLD, index=0, last_exit_code=0))
 
 
 def test_a_replacement_keeps_the_folder_only_if_it_is_mounted(folders):
