@@ -56,16 +56,11 @@ def run(quick: bool) -> list[Row]:
     """Measure everything; `quick` halves the time."""
     rows: list[Row] = []
     for name, size_bytes in SIZES.items():
-        with scratch_folder() as folder:
-            cloud = Cloud(folder / "data", ("--nodes", "4"))
-            try:
-                cloud.start()
-                result = overload(cloud, size_bytes, 5 if quick else 10)
-                rows += _rows(name, result)
-                if size_bytes < MIB:
-                    rows += quiet_rows(cloud, size_bytes, 10 if quick else 20)
-            finally:
-                cloud.stop()
+        with scratch_folder() as folder, Cloud(folder / "data", ("--nodes", "4")) as cloud:
+            result = overload(cloud, size_bytes, 5 if quick else 10)
+            rows += _rows(name, result)
+            if size_bytes < MIB:
+                rows += quiet_rows(cloud, size_bytes, 10 if quick else 20)
     return rows
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import subprocess
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from tempfile import mkdtemp
 
@@ -78,7 +78,8 @@ def set_limits(group: Path, folder: Path, iops: int = 0, bytes_per_s: int = 0) -
 def move_children(group: Path) -> None:
     """Move all descendants of this process to a cgroup."""
     for process in Process(os.getpid()).family()[1:]:
-        (group / "cgroup.procs").write_text(str(process.pid))
+        with suppress(ProcessLookupError):
+            (group / "cgroup.procs").write_text(str(process.pid))
 
 
 def _device(folder: Path) -> str:
