@@ -184,12 +184,13 @@ async def _handle(
 
 def _install_here(running: Running, file: RingsFile) -> None:
     disk, node = running.world.disk, running.node
-    own, rings = read_rings(disk, node.folder.rings), open_rings(file, "the recovered rings")
-    if own.by_name[ACCOUNTS].lineage == rings.by_name[ACCOUNTS].lineage:
-        return
-    if file.cluster_id != node.cluster.cluster_id or file.epoch <= own.file.epoch:
-        raise OperatorError("it has the rings of another recovery")
-    _check_membership(running, own, rings)
-    for number in list(node.local.by_number):  # no majority is left to confirm a replaced disk
-        DeviceFolder(disk, node.folder.device(number)).set_filled()
-    write_rings(disk, node.folder.rings, file)
+    with disk.locked(node.folder.rings):  # the keeper may be storing rings of the old lineage
+        own, rings = read_rings(disk, node.folder.rings), open_rings(file, "the recovered rings")
+        if own.by_name[ACCOUNTS].lineage == rings.by_name[ACCOUNTS].lineage:
+            return
+        if file.cluster_id != node.cluster.cluster_id or file.epoch <= own.file.epoch:
+            raise OperatorError("it has the rings of another recovery")
+        _check_membership(running, own, rings)
+        for number in list(node.local.by_number):  # no majority is left to confirm a replaced disk
+            DeviceFolder(disk, node.folder.device(number)).set_filled()
+        write_rings(disk, node.folder.rings, file)
