@@ -20,7 +20,7 @@ from storage.duties.failures import EXPECTED
 from storage.duties.leader import is_leader
 from storage.model.container import ContainerRecord
 from storage.model.errors import ObjectMissingError, PreconditionFailedError
-from storage.model.index import walk
+from storage.model.index import IndexFailedError, walk
 from storage.model.object import (
     POLICY_SIZE_BYTES,
     PREFIX_SIZE_BYTES,
@@ -97,6 +97,8 @@ class KeyScan:
             ]
         except DamagedError as error:
             raise OperatorError(f"its index is damaged: {error}") from error
+        except IndexFailedError as error:
+            raise OperatorError(f"its index cannot be read: {error}") from error
         self._containers.clear()  # a policy move relies on each request reading them anew
         with self._node.epochs.request():
             async with together() as nursery:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import errno
+import os
 from collections.abc import MutableMapping
 from contextlib import suppress
 from dataclasses import dataclass
@@ -251,13 +253,15 @@ class LocalDevices:
         """Open a device; return why it cannot be used, if it cannot.
 
         Raises:
-            IndexFailedError: its index does not exist yet, or cannot be recovered yet.
+            IndexFailedError: its index does not exist yet, or cannot be opened or recovered yet.
         """
         folder = self._folder_of(number)
         client = DiskClient(self._world, str(self._folder.disk_socket(number)))
         try:
             device = self._open_folder(folder, number, client)
         except RefusedError as refusal:
+            if os.strerror(errno.EMFILE) in str(refusal):  # LMDB's errors carry only the text
+                raise IndexFailedError(str(refusal)) from refusal
             log.warning("device cannot be used", device=number, reason=str(refusal))
             self._replicas[number] = AbsentReplica(number, str(refusal))
             self._refused[number] = _device_id(folder)

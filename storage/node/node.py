@@ -335,8 +335,11 @@ def node_handlers(node: Node, world: World, ask: Ask, survey: Survey) -> dict[st
         devices = node.local.by_number
         if number not in devices or len(ranges) > RANGES_MAX:
             raise CallRefusedError(f"device {number} is not here, or too much is asked of it")
-        with devices[number].index.snapshot() as snapshot:
-            return Reply([payload_bytes(snapshot, policy, one) for one in ranges])
+        try:
+            with devices[number].index.snapshot() as snapshot:
+                return Reply([payload_bytes(snapshot, policy, one) for one in ranges])
+        except IndexFailedError as error:
+            raise CallRefusedError(f"cannot read the index of device {number}: {error}") from error
 
     return {
         **ReplicaService(exports, node.epochs).handlers(),

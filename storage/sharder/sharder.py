@@ -167,7 +167,7 @@ class Sharder:
         try:
             with device.index.snapshot() as snapshot:
                 counters = _counters(snapshot, record)
-        except DamagedError:
+        except (DamagedError, IndexFailedError):
             return False  # a ring change has removed it meanwhile, or the audit counts it
         if not counters.digest:
             return False

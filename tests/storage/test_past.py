@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import errno
+import os
 import shutil
 from pathlib import Path
 from types import SimpleNamespace
@@ -14,7 +16,7 @@ from atoll.world import real_world
 from storage.data_folder import StorageFolder
 from storage.device.folder import DeviceFolder
 from storage.device.lmdb_index import LmdbIndex
-from storage.model.index import TABLES
+from storage.model.index import TABLES, IndexFailedError
 from storage.node.local_devices import LocalDevices
 from storage.node.node import spare_indexes
 from storage.placement.node_file import ALONE, NodeIdentity
@@ -120,7 +122,27 @@ async def test_an_index_that_vanishes_after_compaction_fails_only_its_device(dat
     devices.look_back()
     assert "No such file" in device.replica.failed
     assert devices.commit_counts() == {}
-    assert device.folder.failure() is None  # it may be mounted again
+    devices.close()
+    (data.root / "unmounted").rename(device.index.folder)
+    devices = await devices_of(data, ONE_OF_SEVERAL)
+    assert list(devices.commit_counts()) == [0]
+    devices.close()
+
+
+async def test_a_device_is_opened_once_descriptors_are_free_again(data, autojump_clock):
+    def open_index(*arguments, **options):
+        if trio.current_time() < 5:
+            raise IndexFailedError(os.strerror(errno.EMFILE))
+        return LmdbIndex(*arguments, **options)
+
+    data.past.unlink()
+    world = real_world()
+    past = CommitHistory(world.disk, data.past)
+    devices = LocalDevices(world, data, IDENTITY, ONE_OF_SEVERAL, {}, open_index, past)
+    await devices.open_all(RINGS, 0)
+    with trio.move_on_after(10):
+        await devices.run(1, 1)
+    assert list(devices.by_number) == [0]
     devices.close()
 
 
