@@ -28,7 +28,7 @@ from storage.model.path import RESERVED_PREFIX, collection_id
 from storage.model.quotas import ACCOUNT_QUOTAS
 from storage.model.reserved import SYSTEM_ACCOUNT, bucket_of_payloads
 from storage.model.row import MODIFIED, TIER_BYTES, Counters, Row
-from storage.model.shards import root_name
+from storage.model.shards import is_shard, root_name
 from storage.model.timestamp import ZERO, ClockDriftError, Timestamp, milliseconds
 from storage.proxy.agreement.capacity import NEW_DATA, Capacity
 from storage.proxy.agreement.coalescing import Coalescing
@@ -45,6 +45,8 @@ from storage.replica import reads
 from storage.replica.reads import Debt
 
 DEBTS_PAGE = 256
+SHARD_REST_MS = 13_000
+"""A shard must rest this much longer, because each report counts all shards of its container."""
 _LAST_RESERVED = RESERVED_PREFIX + "\U0010ffff"
 
 
@@ -404,7 +406,11 @@ class _OutboxPass:
         return not self._are_needed(self.silent | (self._cursors.keys() - pages.keys()))
 
     async def next_page(self, latest_ms: float) -> dict[tuple[str, str], list[tuple[int, Debt]]]:
-        """Return further debts by container, each with its device; recent ones only if many."""
+        """Return further debts by container, each with its device.
+
+        A container whose debts are all recent is left out, unless its device has many debts.
+        """
+        due: set[tuple[str, str]] = set()
         owing: dict[tuple[str, str], list[tuple[int, Debt]]] = {}
         cursors, limit = self._cursors, self._limit
         numbers = [number for number in cursors if number in self._voters.replicas]
@@ -423,9 +429,12 @@ class _OutboxPass:
                 # A device always answers from its first debt, so the page must grow past those.
                 self._limit = max(self._limit, DEBTS_PAGE + len(page) - len(debts))
             for debt in debts:
-                if has_more or milliseconds(debt.stamp) <= latest_ms:
-                    owing.setdefault((debt.account, _bucket_of(debt)), []).append((number, debt))
-        return owing
+                bucket = debt.account, _bucket_of(debt)
+                owing.setdefault(bucket, []).append((number, debt))
+                delay_ms = SHARD_REST_MS if is_shard(debt.container) else 0
+                if has_more or milliseconds(debt.stamp) + delay_ms <= latest_ms:
+                    due.add(bucket)
+        return {bucket: debts for bucket, debts in owing.items() if bucket in due}
 
 
 def _bucket_of(debt: Debt) -> str:

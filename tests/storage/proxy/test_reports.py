@@ -12,6 +12,7 @@ from storage.proxy.engine import Attributes
 from storage.proxy.listings import accounts
 from storage.replica.absent import AbsentReplica
 from tests.storage.memory_store import BytesBody, MemoryStore, memory_store
+from tests.storage.sharder.shard_steps import split
 
 
 async def put(env: MemoryStore, name: str) -> None:
@@ -36,6 +37,24 @@ async def test_a_container_is_reported_once_it_rests() -> None:
         pass_time(env, 2)
         assert await collect(rest_s=2) > 0
         assert await collect() == 0  # nothing is owed any more
+
+
+async def test_writes_to_many_shards_share_a_report(autojump_clock) -> None:
+    async with memory_store(devices=4, replicas=3) as env:
+        await env.store.create_container("AUTH_a", "c", {})
+        names = [f"{number:02}" for number in range(32)]
+        await split(env.store, *map(str.encode, names[1:]), place=("AUTH_a", "c"))
+        collect, reports = env.store.accounts.collect, 0
+        await collect()
+        for name in names:
+            await put(env, name)
+            pass_time(env, 1)
+            reports += await collect(rest_s=2)
+        assert 1 <= reports <= 2
+        pass_time(env, 30)
+        await collect(rest_s=2)
+        assert await collect() == 0
+        assert (await env.store.account("AUTH_a"))[1].objects == len(names)
 
 
 async def test_who_reads_an_account_waits_for_no_rest() -> None:
