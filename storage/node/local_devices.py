@@ -96,6 +96,7 @@ class LocalDevices:
         self._hanging: set[int] = set()
         self._gone: list[tuple[int, LocalDevice, float]] = []
         self._refused: dict[int, str] = {}
+        self._lacks_descriptors = False
         self.by_number: dict[int, LocalDevice] = {}
         self.exports: dict[int, Export] = {}
         self.changed = trio.Event()
@@ -146,15 +147,15 @@ class LocalDevices:
                     nursery.start_soon(self._look_for_hang, number, hang_s_max, threads)
         failures: list[RefusedError | IndexFailedError] = []
         for number in numbers:
+            self._await(number)
             if number in self._hanging:
-                self._await(number)
                 continue
             try:
                 refusal = self._open(number)
             except IndexFailedError as error:
-                self._await(number)
                 failures.append(error)
             else:
+                self._awaited.discard(number)
                 failures += [] if refusal is None else [refusal]
         if self._identity.address:
             return  # it serves from the devices of other nodes
@@ -260,12 +261,16 @@ class LocalDevices:
         try:
             device = self._open_folder(folder, number, client)
         except RefusedError as refusal:
+            self._replicas[number] = AbsentReplica(number, str(refusal))
             if os.strerror(errno.EMFILE) in str(refusal):  # LMDB's errors carry only the text
+                if not self._lacks_descriptors:
+                    log.warning("too many open files; device will be opened later", device=number)
+                self._lacks_descriptors = True
                 raise IndexFailedError(str(refusal)) from refusal
             log.warning("device cannot be used", device=number, reason=str(refusal))
-            self._replicas[number] = AbsentReplica(number, str(refusal))
             self._refused[number] = _device_id(folder)
             return refusal
+        self._lacks_descriptors = False
         self.by_number[number], self._replicas[number] = device, device.replica
         self.exports[number] = Export(device.device_id, device.replica)
         return None

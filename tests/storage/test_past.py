@@ -22,6 +22,8 @@ from storage.node.node import spare_indexes
 from storage.placement.node_file import ALONE, NodeIdentity
 from storage.placement.rings import Rings
 from storage.placement.rollback import CommitHistory
+from storage.replica import reads
+from storage.replica.interface import ReplicaFailedError
 from storage.simulation.cluster import IDENTITY
 
 MAP_SIZE_BYTES = 16 * 1024 * 1024
@@ -138,8 +140,11 @@ async def test_a_device_is_opened_once_descriptors_are_free_again(data, autojump
     data.past.unlink()
     world = real_world()
     past = CommitHistory(world.disk, data.past)
-    devices = LocalDevices(world, data, IDENTITY, ONE_OF_SEVERAL, {}, open_index, past)
+    replicas = {}
+    devices = LocalDevices(world, data, IDENTITY, ONE_OF_SEVERAL, replicas, open_index, past)
     await devices.open_all(RINGS, 0)
+    with pytest.raises(ReplicaFailedError, match="Too many open files"):
+        await replicas[0].read(reads.OWED, b"", 1)
     with trio.move_on_after(10):
         await devices.run(1, 1)
     assert list(devices.by_number) == [0]
