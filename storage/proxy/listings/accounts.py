@@ -13,6 +13,7 @@ from functools import partial, reduce
 
 import trio
 
+from atoll.concurrency import gather
 from storage.model.account import RECORD_VERSION, AccountRecord, merge_accounts
 from storage.model.collections import Collections
 from storage.model.errors import (
@@ -344,10 +345,10 @@ class Accounts:
                 self._voters.offer(number, group)  # a debt that stays is only reported again
             else:
                 by_key.setdefault(owed.key, {})[number] = group
-        is_cleared = False
-        for groups in by_key.values():
-            is_cleared |= bool((await self._voters.write(groups, list(groups))).accepted_by())
-        return is_cleared
+        return any(await gather(self._clear, by_key.values()))
+
+    async def _clear(self, groups: dict[int, list[Mutation]]) -> bool:
+        return bool((await self._voters.write(groups, list(groups))).accepted_by())
 
     async def _take_back(self, ask: PutRow, timestamp: bytes, votes: Votes) -> None:
         """Remove a report with a future timestamp, written by a node whose clock was ahead.

@@ -95,6 +95,7 @@ class Usages:
                     if not await self._are_alike(location.voters, location.id):
                         return False
             return True
+        await self._accounts.summary(scope.account)  # delivers reports that the updater delays
         account_hash = self._hasher(scope.account)
         owed = await self._voters.read_each(
             lambda replica: replica.read(reads.OWED, account_hash, 1)

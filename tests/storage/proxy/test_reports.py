@@ -96,6 +96,13 @@ async def test_the_usage_of_an_account_waits_only_for_voters(silent, is_settled)
         assert await env.store.quotas._usages.is_settled(Scope("AUTH_a", "")) is is_settled
 
 
+async def test_the_usage_of_an_account_does_not_wait_for_the_updater() -> None:
+    async with memory_store(devices=1, replicas=1) as env:
+        await env.store.create_container("AUTH_a", "c", {})
+        await put(env, "o")
+        assert await env.store.quotas._usages.is_settled(Scope("AUTH_a", ""))
+
+
 @pytest.mark.parametrize("page", [1, 2, 256])
 async def test_a_listing_does_not_wait_for_reports_that_arise_after_it_began(monkeypatch, page):
     monkeypatch.setattr(accounts, "DEBTS_PAGE", page)
