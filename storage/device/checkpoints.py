@@ -55,6 +55,7 @@ class Checkpoints:
         self._env = env
         self._data = world.disk.open(folder / DATA_FILE)
         self._journal: Journal | None = None
+        self._is_cleared = False
         self._held: Any = None
         self._commits_left = 0
         self._changes_left = 0
@@ -101,6 +102,9 @@ class Checkpoints:
         world = self._world
         if self._journal is None:
             self._journal = Journal(world.disk, self._folder / JOURNAL_FILE, world.random)
+        if not self._is_cleared:  # after a failed sync, only the cached head may be clean
+            self._journal.clear()
+            self._is_cleared = True
         if self._held is None:
             self._held = self._env.begin()
             self._journal.begin(read_anchor(self._data))

@@ -106,6 +106,11 @@ class Journal:
         _write_head(self._file, Head())
         self._file.sync()
 
+    def rewrite(self) -> None:
+        """Make what the page cache has durable. After a failed sync, another one would not."""
+        self._file.write_at([_read(self._file, 0, self._file.size())], 0)
+        self._file.sync()
+
     def doubt(self, key: bytes = b"") -> None:
         """Demand that the records are replayed before anybody opens the index again.
 

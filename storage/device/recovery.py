@@ -126,6 +126,7 @@ def clean_journal(
         closing(Journal(world.disk, folder / JOURNAL_FILE, world.random)) as journal,
     ):
         if open_env is not None:
+            journal.rewrite()  # the index must not get ahead of a record that is only cached
             _replay(data, file, head, open_env)
         try:
             data.sync()
@@ -138,7 +139,6 @@ def clean_journal(
 
 
 def _replay(data: BlockFile, file: File, head: Head, open_env: Callable[[], Any]) -> None:
-    file.sync()  # a last record may be in the page cache only; the index must not get ahead of it
     checkpoint, found = _last_commit(head.anchor), _last_commit(read_anchor(data))
     records = read_records(file, head, checkpoint)
     if found < checkpoint:

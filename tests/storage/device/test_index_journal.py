@@ -235,6 +235,60 @@ def test_after_a_failed_sync_only_a_replay_is_trusted(index, tmp_path, monkeypat
     assert keys_in(tmp_path / "index")[:3] == [b"a", b"b", b"c"]
 
 
+class ForgetfulJournal:
+    """Like Linux, never writes the pages of a failed sync, but keeps them in the cache.
+
+    Attributes:
+        failing: the names of the files whose syncs fail.
+        cuts: what a power cut may leave before each sync: all new pages but the journal's head.
+    """
+
+    def __init__(self, folder, patch):
+        self.failing, self.cuts = (), []
+        durable, dirty = dict(enumerate(pages(folder / "journal"))), set()
+        real_write = RealBlockFile.write_at
+
+        def name_of(file):
+            return Path(f"/proc/self/fd/{file._fd}").readlink().name
+
+        def write_at(file, pieces, offset):
+            real_write(file, pieces, offset)
+            if name_of(file) == "journal":
+                end = offset + sum(map(len, pieces))
+                dirty.update(range(offset // BLOCK_BYTES, end // BLOCK_BYTES))
+
+        def sync(file):
+            new = {at: page for at, page in enumerate(pages(folder / "journal")) if at in dirty}
+            journal = b"".join((durable | new | {0: durable[0], 1: durable[1]}).values())
+            self.cuts.append({"journal": journal, "data.mdb": (folder / "data.mdb").read_bytes()})
+            if name_of(file) == "journal":
+                dirty.clear()
+                durable.update({} if self.failing else new)
+            if name_of(file) in self.failing:
+                raise DiskError("sync", folder, "Input/output error")
+
+        patch.setattr(RealBlockFile, "write_at", write_at)
+        patch.setattr(RealFile, "sync", sync)
+
+
+@pytest.mark.parametrize("failing", [("journal",), FILES])
+def test_a_second_sync_of_the_journal_is_not_trusted(index, tmp_path, monkeypatch, failing):
+    folder = crashed(tmp_path)
+    with monkeypatch.context() as patch:
+        disk = ForgetfulJournal(folder, patch)
+        with opened(folder, writable=True) as writer:
+            put(writer, b"d", b"e")
+            disk.failing, disk.cuts = failing, []
+            with pytest.raises(IndexFailedError):
+                put(writer, b"f")
+        disk.failing = ()
+        with opened(folder, writable=True) as writer:
+            put(writer, b"g")
+    for cut in disk.cuts:
+        lay(folder, cut)
+        assert keys_in(folder)[:5] == [b"a", b"b", b"c", b"d", b"e"]
+
+
 def test_golden_bytes(tmp_path):
     with closing(Journal(real_world().disk, tmp_path / "journal", Random(0))) as journal:
         journal.begin(b"anchor")

@@ -90,8 +90,12 @@ def test_a_write_that_recovery_may_replay_is_not_refused(tmp_path, monkeypatch):
     index = LmdbIndex(tmp_path, map_size_bytes=MAP_SIZE_BYTES, writable=True, create=True)
     payloads = PayloadFolder(MemoryDisk(SHORT_WRITE_ROOM_BYTES - 1), Path("/d0"))
     writer = Writer(index, payloads, reclaim_age_s=3600, reserve_bytes=0)
-    monkeypatch.setattr(Journal, "append", lambda *arguments: fail(append(*arguments)))
-    monkeypatch.setattr(Journal, "clear", fail)
+
+    def append_and_fail(*arguments):
+        monkeypatch.setattr(Journal, "clear", fail)
+        fail(append(*arguments))
+
+    monkeypatch.setattr(Journal, "append", append_and_fail)
     monkeypatch.setattr(Journal, "doubt", fail)
     with pytest.raises(IndexFailedError):
         writer.apply([[Samples().account()]])

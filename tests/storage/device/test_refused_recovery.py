@@ -41,7 +41,7 @@ def test_a_replay_that_cannot_be_synced_is_repeated(folder, monkeypatch):
     sync, failures = RealBlockFile.sync, [DiskError("sync", folder, "Input/output error")]
 
     def fail_once(file):
-        if failures:
+        if failures and (folder / "data.mdb").samefile(f"/proc/self/fd/{file._fd}"):
             raise failures.pop()
         sync(file)
 
