@@ -190,8 +190,8 @@ class QuotaLease:
         settled = self._spent
         aged = await self._aged()
         ledger = await self._ledgers.read(self.scope)
-        usage = await self._usages.find(self.scope)
         others = await self._of_others(ledger)
+        usage = await self._usages.find(self.scope)  # last, to include the writes of dropped slices
         if usage.limit != self._limit:
             self._limit = usage.limit
             self._free = NOTHING  # it was granted under another limit

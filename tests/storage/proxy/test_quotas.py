@@ -18,6 +18,7 @@ from storage.model.errors import (
 )
 from storage.model.listing import Query
 from storage.model.quotas import NOTHING, UNLIMITED, Amount, Scope, container_limit, grant
+from storage.proxy.quotas.lease import QuotaLease
 from tests.storage.memory_store import BytesBody
 from tests.storage.proxy.quota_cluster import (
     ACCOUNT,
@@ -47,6 +48,19 @@ async def test_one_writer_fills_a_quota_to_the_last_byte(autojump_clock: Autojum
                 await put(cluster.store, "more", size_bytes)
         await put(cluster.store, "empty", 0)
         assert await cluster.used() == (5000, 52)
+
+
+async def test_a_write_that_arrives_as_its_slice_expires_counts(autojump_clock, monkeypatch):
+    async def settle(*_):
+        await cluster.store.put_object(unlimited, "late", PLAIN, BytesBody(bytes(100)))
+        return {}
+
+    async with quota_cluster() as cluster:
+        unlimited = await cluster.container()
+        await cluster.limit(bytes=100)
+        monkeypatch.setattr(QuotaLease, "_of_others", settle)
+        with pytest.raises(QuotaExceededError):
+            await put(cluster.store, "more", 1)
 
 
 async def test_the_last_object_is_the_one_that_the_limit_names(autojump_clock: Autojump) -> None:
