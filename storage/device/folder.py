@@ -251,14 +251,18 @@ class DeviceFolder:
             writable=writable,
             create=not description.has_index,
         )
-        if description.index_commits and (commits := index.commits()) < description.index_commits:
+        try:
+            expected = description.index_commits
+            if expected and (commits := index.commits()) < expected:
+                raise RefusedError(
+                    f"{path}: the index is outdated: it has {commits} of {expected} "
+                    "commits; mount the current one and restart the node, or replace the device"
+                )
+            if writable and description != _with_index(description):
+                self._update(_with_index)
+        except BaseException:
             index.close()
-            raise RefusedError(
-                f"{path}: the index is outdated: it has {commits} of {description.index_commits} "
-                "commits; mount the current one and restart the node, or replace the device"
-            )
-        if writable and description != _with_index(description):
-            self._update(_with_index)
+            raise
         self.payloads.index = index
         return index
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 import os
 from collections.abc import MutableMapping
-from contextlib import suppress
+from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass
 
 import trio
@@ -311,12 +311,13 @@ class LocalDevices:
     def _open_folder(self, folder: DeviceFolder, number: int, client: DiskClient) -> LocalDevice:
         description = folder.check(self._cluster.cluster_id, number)
         try:
-            index = folder.open_index(description)
-            if reason := self._doubt(number, description.device_id, index.commits()):
-                index.close()
-                raise RefusedError(f"{folder.root}: the device was failed: {reason}")
-            with index.snapshot() as snapshot:
-                highest = read_highest(snapshot)
+            with ExitStack() as on_error:
+                index = on_error.enter_context(closing(folder.open_index(description)))
+                if reason := self._doubt(number, description.device_id, index.commits()):
+                    raise RefusedError(f"{folder.root}: the device was failed: {reason}")
+                with index.snapshot() as snapshot:
+                    highest = read_highest(snapshot)
+                on_error.pop_all()
         except IndexFullError as error:  # the device is sound, so it is awaited and not refused
             raise IndexFailedError(f"{folder.root}: no space to replay the journal") from error
         except IndexFailedError as error:

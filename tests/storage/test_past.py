@@ -151,6 +151,21 @@ async def test_a_device_is_opened_once_descriptors_are_free_again(data, autojump
     devices.close()
 
 
+@pytest.mark.parametrize("method", ["commits", "snapshot"])
+async def test_an_index_whose_first_read_fails_is_closed(data, monkeypatch, method):
+    def fail(index):
+        opened.append(index)
+        raise IndexFailedError("Input/output error")
+
+    opened = []
+    data.past.unlink()
+    monkeypatch.setattr(LmdbIndex, method, fail)
+    assert not (await devices_of(data, ONE_OF_SEVERAL)).by_number
+    monkeypatch.undo()
+    with pytest.raises(IndexFailedError, match="it is closed"):
+        opened[0].snapshot()
+
+
 def test_what_cannot_be_read_is_not_known(tmp_path: Path) -> None:
     path = tmp_path / "past.json"
     for text in ("{", "[]", '{"0": 1}', '{"x": ["a", 1]}'):
