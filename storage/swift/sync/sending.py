@@ -19,9 +19,9 @@ from storage.model.container import ContainerRecord
 from storage.model.errors import ObjectMissingError, PayloadLostError, SealedError
 from storage.model.event import Event
 from storage.model.header_text import encode
-from storage.model.link import STATIC_LARGE, is_static
+from storage.model.link import STATIC_LARGE, LinkError, is_static
 from storage.model.object import NULL_VERSION, ObjectRecord
-from storage.proxy.content.reading import verbatim
+from storage.proxy.content.reading import Found, verbatim
 from storage.proxy.engine import Engine
 from storage.s3.events.task import (
     Errand,
@@ -45,6 +45,7 @@ from storage.swift.sync.realms import (
     sign,
     signed_path,
 )
+from storage.swift.sync.targets import check_targets
 
 TIMEOUT_S = 60.0
 """The timeout for a request, or for each piece of a long body."""
@@ -132,7 +133,13 @@ class Synchronizer:
         if held.status < 300 and held.headers.get("x-timestamp", "") >= moment:
             return
         try:
-            await self._put(remote, now, record)
+            try:
+                await self._put(remote, now, record)
+            except TargetMissingError:
+                await check_targets(self._engine, Found(now, record))
+                raise
+        except LinkError as error:
+            raise ErrandHopelessError(f"a target is gone in this cluster too: {error}") from error
         except (SealedError, PayloadLostError) as error:
             raise ErrandHopelessError(str(error)) from error
         except ObjectMissingError as error:  # a transition or a policy move has no event

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 import trio
@@ -249,6 +250,53 @@ async def test_what_leads_to_missing_objects_waits_and_holds_up_nothing(
     await pair.settle()
     assert (await two("GET", "d")).lines == ["a", "b", "plain"]
     assert (await two("GET", "d", "a")).body == (await two("GET", "d", "b")).body == b"segment"
+
+
+async def pending(pair: Pair) -> list[str]:
+    return [one.object async for one in notes.waiting(pair.swift.memory.store) if one.object]
+
+
+@pytest.mark.parametrize("loss", ["deleted", "replaced", "container deleted"])
+async def test_an_object_whose_target_is_gone_at_the_source_is_skipped(
+    pair: Pair, autojump_clock: Autojump, monkeypatch, loss: str
+) -> None:
+    skipped = set()
+    log = Mock(error=lambda _, **facts: skipped.add(facts["object"]))
+    monkeypatch.setattr("storage.swift.sync.existing.log", log)
+    one = pair.one
+
+    async def put_manifest(name: str, segment: str) -> None:
+        body = b'[{"data": "YQ=="}, {"path": "%b"}]' % segment.encode()
+        assert (
+            await one("PUT", "c", name, query="multipart-manifest=put", body=body)
+        ).status == 201
+
+    async def put_link(name: str, target: str, **headers: str) -> None:
+        answer = await one("PUT", "c", name, x_symlink_target=target, content_length="0", **headers)
+        assert answer.status == 201
+
+    for container in ("s", "kept"):
+        await one("PUT", container)
+        etag = (await one("PUT", container, "1", body=b"segment"))["etag"]
+    await put_manifest("manifest", "s/1")
+    await put_manifest("nested", "c/manifest")
+    await put_link("link", "s/1", x_symlink_target_etag=etag)
+    await put_manifest("linked", "c/link")
+    await put_manifest("intact", "kept/1")
+    await put_link("intact link", "kept/1", x_symlink_target_etag=etag)
+    broken, intact = {"manifest", "nested", "link", "linked"}, {"intact", "intact link"}
+    await pair.settle()
+    await pair.settle()
+    assert (set(await pending(pair)), skipped) == (broken | intact, set())
+
+    if loss == "replaced":
+        await one("PUT", "s", "1", body=b"another")
+    else:
+        await one("DELETE", "s", "1")
+    if loss == "container deleted":
+        assert (await one("DELETE", "s")).status == 204
+    await pair.settle()
+    assert (set(await pending(pair)), skipped) == (intact, broken)
 
 
 @pytest.mark.parametrize("is_there_before", [False, True])
