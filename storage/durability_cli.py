@@ -111,9 +111,12 @@ def fsck(data: Path, as_json: bool, no_payloads: bool, read_only: bool) -> None:
         }
         for path in findings.dangling_names:
             click.echo(f"atoll: {path!r} is lost: its storage class has no data for it", err=True)
+        opened.reasons.update(findings.failures)
         findings.stock.silent |= opened.reasons.keys()
         count_unreadable(findings.stock, opened.placement)
         _show(findings.stock, opened, None, facts, as_json=as_json)
+        if findings.failures:  # ranges counted earlier include copies that are now unreadable
+            sys.exit(EXIT_SHORT)
 
 
 async def read_stock(world: World, data: Path, opened: Opened) -> Stock:

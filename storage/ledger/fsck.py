@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from typing import NamedTuple, TypeVar, TypeVarTuple
 
@@ -87,6 +87,7 @@ class Findings:
         damages: for each device, its damaged payloads, as mutations for its disk process.
         dangling: how many versions are lost because their tier object does not exist.
         dangling_names: the paths of the first `NAMES_MAX` of them.
+        failures: for each device that failed during the count, the reason.
     """
 
     stock: Stock = field(default_factory=Stock)
@@ -94,6 +95,7 @@ class Findings:
     damages: dict[int, list[Mutation]] = field(default_factory=lambda: defaultdict(list))
     dangling: int = 0
     dangling_names: list[str] = field(default_factory=list)
+    failures: dict[int, str] = field(default_factory=dict)
 
 
 class _Tally(NamedTuple):
@@ -178,7 +180,8 @@ class Fsck:
                 if not any(one.missing or one.dangling for one in tallies):
                     break
             for device, damage in self._damages:
-                self._findings.damages[device].append(damage)
+                if device not in self._findings.failures:  # its payloads may be intact
+                    self._findings.damages[device].append(damage)
             for missing, distance, dangling, subrange in tallies:
                 ring.take(position_of(subrange or number, ring.partitions), missing)
                 if distance is not None:
@@ -204,27 +207,36 @@ class Fsck:
         found = {one for one in self._each(seek).values() if one is not None}
         return min(found | {one for one in self._used if one >= number}, default=None)
 
+    @contextmanager
+    def _reading(self, device: int) -> Iterator[None]:
+        """Leave the block if a device fails, and do not read that device again."""
+        try:
+            yield
+        except IndexFailedError as error:
+            self._drop(device, f"its index failed: {error}")
+        except ReplicaFailedError as error:
+            self._drop(device, str(error))
+
+    def _drop(self, device: int, reason: str) -> None:
+        self._findings.stock.silent.add(device)
+        self._findings.failures[device] = reason
+        self._devices.pop(device, None)
+        self._others.pop(device, None)
+
     def _each(self, read: Callable[[OpenDevice, Snapshot], T]) -> dict[int, T]:
         """Read something from each device; if an index fails, its device is not read again."""
         answers: dict[int, T] = {}
         for number, device in list(self._devices.items()):
-            try:
-                with device.index.snapshot() as snapshot:
-                    answers[number] = read(device, snapshot)
-            except IndexFailedError:
-                self._findings.stock.silent.add(number)
-                del self._devices[number]
+            with self._reading(number), device.index.snapshot() as snapshot:
+                answers[number] = read(device, snapshot)
         return answers
 
     def _each_other(self, read: Callable[[Elsewhere], T]) -> dict[int, T]:
         """Ask each device of other nodes; one that does not answer is not asked again."""
         answers: dict[int, T] = {}
         for number, other in list(self._others.items()):
-            try:
+            with self._reading(number):
                 answers[number] = read(other)
-            except ReplicaFailedError:
-                self._findings.stock.silent.add(number)
-                del self._others[number]
         return answers
 
     def _look_up(
@@ -232,7 +244,8 @@ class Fsck:
     ) -> Iterator[T]:
         """Yield what each device has of one entry. Voters come first, as they usually suffice."""
         for number in dict.fromkeys((*voters, *self._devices, *self._others)):
-            with suppress(DamagedError, IndexFailedError, ReplicaFailedError):  # counts as empty
+            # Either error can mean one damaged entry, which counts as absent.
+            with self._reading(number), suppress(DamagedError, ReplicaFailedError):
                 if number in self._devices:
                     with self._devices[number].index.snapshot() as snapshot:
                         answer = read.function(snapshot, *arguments)
@@ -330,13 +343,12 @@ class Fsck:
 
     def _find_inline_damage(self, device: int, name: bytes) -> int | None:
         """Like `_find_damage`, for a payload that is in the index or in a pack."""
-        with self._devices[device].index.snapshot() as snapshot:
+        place = None
+        with self._reading(device), self._devices[device].index.snapshot() as snapshot:
             if (value := snapshot.get("inline", name)) is not None:
                 return None if is_sealed(name, value) else 0
-            try:
+            with suppress(DamagedError):
                 place = find_place(snapshot, name)
-            except DamagedError:
-                return 0
         return 0 if place is None else self._find_damage(device, name, place.size_bytes, place.seal)
 
     def _is_fragment_whole(self, device: int, fragment: Fragment) -> bool:
@@ -361,7 +373,9 @@ class Fsck:
                     self._findings.payload_bytes += size_bytes
             finally:
                 reader.close()
-        except (FileNotFoundError, PayloadDamagedError, DiskError):
+        except (FileNotFoundError, PayloadDamagedError, DiskError) as error:
+            if isinstance(error.__cause__, IndexFailedError):  # the index locates payloads
+                self._drop(device, f"its index failed: {error.__cause__}")
             return block
         return None
 

@@ -2,7 +2,9 @@
 
 import json
 import shutil
+from contextlib import closing
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from click.testing import CliRunner
@@ -13,7 +15,12 @@ from storage.data_folder import StorageFolder
 from storage.device.folder import DeviceFolder
 from storage.durability_cli import durability, fsck
 from storage.ledger.fsck import Findings, Fsck
+from storage.model.index import IndexFailedError
 from storage.processes.bootstrap import prepare
+from storage.writer.writer import Writer
+from tests.storage.storage_samples import Samples
+
+VANISHED = Mock(side_effect=IndexFailedError("No such device"))
 
 
 def make_store(data: Path, devices: int, replicas: int) -> None:
@@ -59,3 +66,44 @@ def test_fsck_fails_if_a_tier_object_is_missing(tmp_path: Path, monkeypatch) -> 
     result = CliRunner().invoke(fsck, ["--data", str(tmp_path), "--json"])
     assert (result.exit_code, json.loads(result.stdout)["dangling"]) == (3, 1)
     assert "'a/b/c' is lost" in result.stderr
+
+
+@pytest.mark.parametrize("step", ["_count_objects", "_judge"])
+def test_fsck_reports_an_index_that_vanishes_while_it_runs(tmp_path, monkeypatch, step) -> None:
+    monkeypatch.setattr("storage.node.running.keep_quiet", lambda _: None)
+    make_store(tmp_path, 2, 2)
+    for number in range(2):
+        device = DeviceFolder(real_world().disk, StorageFolder(tmp_path).device(number))
+        with closing(device.open_index(device.read(), writable=True)) as index:
+            writer = Writer(index, device.payloads, reclaim_age_s=3600, reserve_bytes=0)
+            samples = Samples()
+            writer.apply([[samples.account()], [samples.container()], samples.put("o", b"x" * 999)])
+    assert CliRunner().invoke(fsck, ["--data", str(tmp_path)]).exit_code == 0
+    original = getattr(Fsck, step)
+
+    def vanish(self, *arguments):
+        if 0 in self._devices:
+            monkeypatch.setattr(self._devices[0].index, "_acquire", VANISHED)
+        return original(self, *arguments)
+
+    monkeypatch.setattr(Fsck, step, vanish)
+    result = CliRunner().invoke(fsck, ["--data", str(tmp_path)], catch_exceptions=False)
+    assert result.exit_code == 1
+    assert [line for line in result.output.splitlines() if line.startswith("device")] == [
+        "device 0 cannot be read: its index failed: No such device"
+    ]
+    assert "0 payloads damaged" in result.output
+
+
+def test_fsck_fails_if_an_index_vanishes_although_no_copy_is_missing(tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr("storage.node.running.keep_quiet", lambda _: None)
+    make_store(tmp_path, 2, 2)
+    run = Fsck.run
+
+    def vanish(self):
+        monkeypatch.setattr(self._devices[0].index, "_acquire", VANISHED)
+        return run(self)
+
+    monkeypatch.setattr(Fsck, "run", vanish)
+    result = CliRunner().invoke(fsck, ["--data", str(tmp_path), "--json"], catch_exceptions=False)
+    assert (result.exit_code, json.loads(result.stdout)["silent"]) == (1, [0])

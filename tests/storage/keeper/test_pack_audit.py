@@ -1,5 +1,7 @@
 """The audit, `fsck`, the ledger and repair cover payloads in packs."""
 
+from unittest.mock import Mock
+
 import pytest
 
 from atoll.world import DiskError
@@ -10,6 +12,7 @@ from storage.device.ledger import range_states
 from storage.device.pack_index import LEVEL_MAX, NAMES, TABLE
 from storage.duties.duty import free_duty
 from storage.ledger.fsck import Fsck, OpenDevice
+from storage.model.index import IndexFailedError
 from storage.model.sums import RANGES, ring_key
 from storage.replicator.damage_repair import DamageRepair
 from tests.storage.erasure.erasure_env import coded, some_bytes
@@ -138,3 +141,10 @@ async def test_a_damaged_place_hides_no_other_damage_in_its_pack(store):
     assert reports[0].entries_damaged
     assert not any(report.failures for report in reports)
     assert last.hex() in store.memory.disk.entries(device.payloads.quarantine)
+
+
+async def test_fsck_blames_no_payload_for_an_index_that_cannot_locate_it(store, monkeypatch):
+    vanished = Mock(snapshot=Mock(side_effect=IndexFailedError("No such device")))
+    monkeypatch.setattr(store.memory.devices[0].payloads, "index", vanished)
+    findings = fsck(store.memory)
+    assert (findings.stock.silent, findings.damages) == ({0}, {})
