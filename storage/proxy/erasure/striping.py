@@ -122,13 +122,19 @@ class Striping:
     async def _avoid_full_devices(self, number: int) -> None:
         """Choose a device with space if every fragment is needed: a stream cannot move later."""
         voters = self._context.voters
-        if self._policy.acknowledged_min == len(self._devices) < len(voters.replicas):
-            with trio.move_on_after(STAND_IN_S):
-                while True:
-                    device = self._devices[number].number
-                    votes = await voters.write({device: [NEW_DATA]}, [device])
-                    if votes.refusal is not Status.FULL or not self._replace(number):
-                        break
+        if not self._policy.acknowledged_min == len(self._devices) < len(voters.replicas):
+            return
+        full: list[Replica] = []
+        with trio.move_on_after(STAND_IN_S):
+            while True:
+                device = self._devices[number]
+                votes = await voters.write({device.number: [NEW_DATA]}, [device.number])
+                if votes.refusal is not Status.FULL:
+                    return
+                full.append(device)
+                if not self._replace(number):  # volumes and services can write to full devices
+                    self._devices[number], self._spare = full[0], iter(full[1:])
+                    return
 
     async def _send(self, segments: int) -> None:
         chunks, pieces = self._split(segments * self._segment_bytes)

@@ -6,6 +6,7 @@ import trio
 from storage.model.errors import OutcomeUnknownError, StoreFullError
 from storage.model.index import TABLES
 from storage.model.listing import Query
+from storage.model.reserved import CONTROL_ACCOUNT
 from storage.model.version_rows import VersionQuery
 from storage.proxy.engine import Attributes, Versioning
 from storage.proxy.registers.agreement import Agreement
@@ -138,3 +139,16 @@ async def test_a_handoff_replaces_a_full_device_if_every_fragment_is_needed(size
         bucket.voters[0].replica._reserve_bytes = 2**62
         await bucket.put(bytes(size_bytes))
         assert (await bucket.state())[1] == bytes(size_bytes)
+
+
+async def test_a_write_that_may_use_the_reserve_stays_on_its_devices_if_all_are_full():
+    async with memory_store(devices=4, replicas=3, policies=("ec:2+1",)) as memory:
+        await memory.store.create_container(CONTROL_ACCOUNT, "c", {})
+        container = await memory.store.container(CONTROL_ACCOUNT, "c")
+        for number in range(4):
+            memory.devices[number].writer._floor_bytes = 2**62
+        await memory.store.put_object(container, "o", PLAIN, BytesBody(bytes(1_500_000)))
+        primaries = memory.placement.fragments(0, memory.hasher(CONTROL_ACCOUNT, "c", "o"))
+        for number in range(4):
+            with memory.devices[number].index.snapshot() as snapshot:
+                assert any(snapshot.scan("fragments", b"")) == (number in primaries)
