@@ -39,7 +39,7 @@ PAGES_UNCOUNTED = 16  # two meta pages, the table of tables, the ends of the fre
 AHEAD_SIZE_BYTES = 16 * 1024 * 1024
 _AHEAD_STEP_BYTES = 128 * 1024
 """The kernel may read only the beginning of a longer piece."""
-_FULL = (lmdb.MapFullError,)
+_FULL = (lmdb.MapFullError, DiskFullError)
 _CORRUPTED = (
     lmdb.CorruptedError,
     lmdb.InvalidError,
@@ -294,7 +294,7 @@ class LmdbIndex:
             return Environment(
                 self._world, self.folder, size_bytes, writable=writable, create=create
             )
-        except lmdb.Error as error:
+        except (lmdb.Error, DiskFullError) as error:
             raise _translate(error) from error
         except (OSError, DiskError) as error:
             raise IndexFailedError(str(error)) from error

@@ -4,10 +4,10 @@ from contextlib import closing
 
 import pytest
 
-from atoll.world import DiskError, real_world
+from atoll.world import DiskError, DiskFullError, real_world
 from atoll.world.real import RealBlockFile
 from storage.device import journal
-from storage.model.index import IndexCorruptedError, IndexFailedError
+from storage.model.index import IndexCorruptedError, IndexFailedError, IndexFullError
 from tests.storage.device.test_index_journal import crashed, keys_in, opened, put
 
 
@@ -50,4 +50,17 @@ def test_a_replay_that_cannot_be_synced_is_repeated(folder, monkeypatch):
         keys_in(folder)
     with closing(real_world().disk.open(folder / "journal")) as file:
         assert journal.read_head(file).state == journal.State.DOUBTED
+    assert keys_in(folder) == [b"a", b"b", b"c"]
+
+
+def test_a_full_disk_postpones_the_replay(folder, monkeypatch):
+    """A copy-on-write file system needs space even to overwrite the journal."""
+
+    def refuse(*_):
+        raise DiskFullError("write", folder, "No space left on device")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(RealBlockFile, "write_at", refuse)
+        with pytest.raises(IndexFullError):
+            keys_in(folder)
     assert keys_in(folder) == [b"a", b"b", b"c"]
