@@ -65,7 +65,7 @@ def check_spare_capacity(rings: Rings, devices: Devices) -> str:
         disks = [sharing[0] for sharing in file_systems.values()]
         sizes[host] = [disk["total_bytes"] for disk in disks]
         used[host] = sum(disk["total_bytes"] - disk["available_bytes"] for disk in disks)
-    if len(sizes) > max(policy.voter_count for policy in rings.policies.all):
+    if len(sizes) > max(policy.width for policy in rings.policies.all):
         machines = [sum(of_host) for of_host in sizes.values()]
         return _shortfall("the largest machine", machines, sum(used.values()))
     problems = (

@@ -59,6 +59,11 @@ def test_a_repair_must_leave_no_disk_nearly_full(policy, machines, disks, limit)
     assert check_spare_capacity(rings, devices_of(machines, disks, limit + 0.01))
 
 
+def test_without_a_spare_machine_for_fragments_only_a_disk_is_rebuilt():
+    problem = check_spare_capacity(rings_of("ec:4+2", 6, 2), devices_of(6, 2, 0.5))
+    assert "the largest disk" in problem
+
+
 def test_devices_on_one_file_system_are_one_disk():
     devices = devices_of(3, 2, 0.8)
     assert not check_disks(devices)
