@@ -245,7 +245,7 @@ class Delivery:
         track.remove(task, trio.current_time())
         event, errand = task.event, task.errand
         self._count("events_dropped", 1)
-        log.error("event dropped", lane=errand.lane, bucket=event.container, key=event.name)
+        log.error("event dropped", lane=errand.lane, bucket=event.container, object=event.name)
         if errand.give_up is not None:
             with isolate(f"object {_path(event)} for {errand.lane}"):
                 await errand.give_up()

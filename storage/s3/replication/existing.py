@@ -116,7 +116,7 @@ class ExistingObjects:
                         log.warning(
                             "cannot replicate an object; will retry",
                             bucket=bucket.name,
-                            key=name,
+                            object=name,
                             reason=reason,
                         )
                         if isinstance(error, ErrandBlockedError) or len(left) >= LEFT_MAX:
@@ -169,7 +169,7 @@ class ExistingObjects:
                 log.error(
                     "giving up on replicating an object",
                     bucket=bucket.name,
-                    key=name,
+                    object=name,
                     reason=str(error),
                 )
                 await self._replicator.fail(bucket, name, record.version_id)

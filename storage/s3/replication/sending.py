@@ -137,7 +137,7 @@ class Sender:
             body = document("AccessControlPolicy", acl_to_xml(_owned_by(owner, record), {}))
             await self._remote.ask("PUT", record.name, query, None, body)
         except (ErrandRefusedError, XmlError) as error:
-            log.warning("cannot replicate an object's ACL", key=record.name, reason=str(error))
+            log.warning("cannot replicate an object's ACL", object=record.name, reason=str(error))
 
     async def reconnect(self, remote: RemoteBucket) -> None:
         """Use another address or key. No request may be running."""

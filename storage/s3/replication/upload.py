@@ -92,7 +92,7 @@ async def _complete(
                 raise
             log.info(
                 "retrying the completion of a replicated multipart upload",
-                key=key,
+                object=key,
                 reason=str(error),
             )
             await trio.sleep(pause_s)

@@ -108,7 +108,7 @@ async def _try_send(synchronizer: Synchronizer, container: ContainerRecord, name
         log.error(
             "container sync skipped an object",
             container=container.name,
-            object=name,  # the log hides a field named `key`
+            object=name,
             reason=str(error),
         )
 
