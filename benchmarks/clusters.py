@@ -3,8 +3,8 @@
 - **2+2**: four nodes store two data and two parity fragments. Atoll encrypts the traffic between
   nodes and syncs a DELETE; MinIO does neither.
 - **3 copies**: three nodes. Both sides encrypt the traffic between nodes, and sync before they
-  respond. Garage's GETs of up to 1 MiB, and its HEADs on one connection, include waits of up to
-  40 ms that are not CPU time. Compare the CPU times of those rows, not the rates.
+  respond. On one connection, Garage is mostly idle during HEADs and GETs of up to 1 MiB. Compare
+  the CPU times of those rows, not the rates.
 
 All nodes share this machine's cores and its disk, so the ratios show costs rather than what
 separate machines would deliver. Clients send signed S3 requests to the first node.

@@ -5,8 +5,7 @@ Reads are compared with the fastest peer, and writes with the fastest peer that 
 responds, as Atoll does. MinIO syncs PUTs but not DELETEs, SeaweedFS neither, and the others both.
 Long or concurrent uploads bypass Atoll's page cache, so first reads have their own rows.
 Their ratios vary more than threefold between runs, for an unknown reason.
-Garage's small GETs can include waits of 40 ms, so they understate its speed. The first round
-decides which peer is the fastest, so noise can select a slower one.
+The first round decides which peer is the fastest, so noise can select a slower one.
 
 These are the limits, according to `perf`:
 
