@@ -7,7 +7,7 @@ from typing import NamedTuple
 from tests.model_checker.model import Violation
 
 IMPOSSIBLE = {"objects_lost", "volume_lost", "unreadable", "master_key", "feature_missing"}
-"""No event justifies these, even for a moment."""
+"""No event justifies these, so the run does not wait for them to disappear."""
 NOISE = {"device_slow", "link_slow"}
 """These may be true at any time, because the nodes share a machine."""
 CRITICAL = {"device_full", "last_copy"}

@@ -1,7 +1,5 @@
 """Measures the sites and reads their logs; raises Violation for growth, a traceback or a crash."""
 
-import json
-import re
 import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
@@ -14,6 +12,7 @@ from tests.cloud.running_cloud import ATOLL, RunningCloud
 from tests.model_checker.model import Violation
 from tests.model_checker.run import report
 from tests.soak.growth import TOLERANCES, WINDOWS, find_growth
+from tests.soak.logs import check_line
 from tests.soak.sites import Primary
 
 
@@ -91,16 +90,4 @@ class Monitor:
             lines = [line for line in file if line.endswith(b"\n")]
         self._offsets[node] += sum(map(len, lines))
         for line in lines if node.program is ATOLL else ():
-            event = json.loads(line) if line.startswith(b"{") else {"exception": line.decode()}
-            if "exception" in event and not self._is_injected(event["exception"]):
-                raise Violation(f"{path.name} has a traceback:\n{event['exception']}")
-            is_crash = event.get("event") == "died" and event["reason"] != "ended by SIGKILL"
-            if is_crash and not (self.pulled and event["name"].startswith("disk")):
-                raise Violation(f"{path.name}: {event['name']} {event['reason']}")
-            self.logged[event.get("event")] += 1
-
-    def _is_injected(self, exception: str) -> bool:
-        """The disk process ends with the error of its disk."""
-        errors = "DiskError|IndexFailedError|IndexInDoubtError"
-        pattern = rf"({errors}): .*({re.escape(self.pulled)}|Input/output error)"
-        return bool(self.pulled and re.search(pattern, exception.rstrip("+- \n").split("\n")[-1]))
+            self.logged[check_line(path.name, line, self.pulled)] += 1

@@ -1,5 +1,6 @@
 """The soak's verdicts fail what they should, and nothing else."""
 
+import json
 import math
 import random
 
@@ -8,6 +9,7 @@ import pytest
 from tests.model_checker.model import Violation
 from tests.soak import health
 from tests.soak.growth import TOLERANCES, find_growth
+from tests.soak.logs import check_line
 
 NODE_DOWN = {"node_down": "node two is silent", "device_down": "device 1 is down (silent)"}
 
@@ -87,3 +89,27 @@ def test_health_must_name_the_injected_fault_and_no_other(state, verdict, reason
 def test_a_loss_or_a_wrong_severity_fails_at_once(state, verdict, reasons):
     with pytest.raises(Violation):
         contradictions(state, verdict, reasons)
+
+
+@pytest.mark.parametrize(
+    ("event", "is_excused_by_a_pulled_disk"),
+    [
+        ({"event": "failed", "exception": "Traceback\nKeyError: 1"}, False),
+        ({"event": "failed", "exception": "Traceback\nDiskError: sync /d0: gone"}, True),
+        ({"event": "died", "name": "worker-0", "reason": "ended by SIGSEGV"}, False),
+        ({"event": "died", "name": "disk-0", "reason": "exited with 1"}, True),
+    ],
+)
+def test_tracebacks_and_crashes_fail(event, is_excused_by_a_pulled_disk):
+    line = json.dumps(event).encode()
+    for pulled in ("", "/d0"):
+        if pulled and is_excused_by_a_pulled_disk:
+            assert check_line("log", line, pulled) == event["event"]
+        else:
+            with pytest.raises(Violation):
+                check_line("log", line, pulled)
+
+
+def test_output_beside_the_log_fails():
+    with pytest.raises(Violation, match="Fatal Python error"):
+        check_line("log", b"Fatal Python error: Segmentation fault\n", "")

@@ -1,6 +1,7 @@
 """QEMU's client on a volume, and a model of its blocks. Any I/O error is a violation."""
 
 import random
+import select
 import subprocess
 from itertools import groupby
 
@@ -67,7 +68,11 @@ class Guest:
 
     def _expect_prompt(self, command: str) -> None:
         output = b""
-        while not output.endswith(_PROMPT) and (data := self._process.stdout.read(4096)):
+        while not output.endswith(_PROMPT):
+            if not select.select([self._process.stdout], [], [], 2 * PATIENCE_S)[0]:
+                raise Violation(f"volume {self.name}: {command}: no response in {2 * PATIENCE_S} s")
+            if not (data := self._process.stdout.read(4096)):
+                break
             output += data
         if output != _PROMPT:
             message = output.removesuffix(_PROMPT).decode().strip() or "qemu-io has ended"
