@@ -39,7 +39,7 @@ async def records(store):
 
 
 @pytest.mark.parametrize("change", CHANGES)
-async def test_half_of_the_reserve_is_kept_for_deletions(memory, change):
+async def test_half_of_the_reserve_is_kept_for_deletions(memory, change, autojump_clock):
     store = memory.store
     before = await records(store)
     await put(store, before[0], "a", "z")
@@ -53,7 +53,9 @@ async def test_half_of_the_reserve_is_kept_for_deletions(memory, change):
 
 @pytest.mark.parametrize("change", CHANGES)
 @pytest.mark.parametrize(("memory", "full_count"), [(3, 2), (3, 3), (4, 2)], indirect=["memory"])
-async def test_a_container_can_be_changed_emptied_and_deleted(memory, full_count, change):
+async def test_a_container_can_be_changed_emptied_and_deleted(
+    memory, full_count, change, autojump_clock
+):
     store = memory.store
     await put(store, await store.container("a", "c"), "a", "z")
     await store.account("a")
@@ -69,7 +71,9 @@ async def test_a_container_can_be_changed_emptied_and_deleted(memory, full_count
     assert await store.account("a") is not None
 
 
-async def test_an_empty_container_can_be_deleted_with_the_rest_of_the_reserve(memory):
+async def test_an_empty_container_can_be_deleted_with_the_rest_of_the_reserve(
+    memory, autojump_clock
+):
     fill(memory, 3, 3)
     await memory.store.delete_container("a", "c")
     assert await memory.store.container("a", "c") is None
@@ -77,7 +81,7 @@ async def test_an_empty_container_can_be_deleted_with_the_rest_of_the_reserve(me
 
 @pytest.mark.parametrize("kind", ["container", "account"])
 @pytest.mark.parametrize("is_raced", [False, True])
-async def test_a_refused_creation_is_invisible(memory, kind, is_raced, monkeypatch):
+async def test_a_refused_creation_is_invisible(memory, kind, is_raced, monkeypatch, autojump_clock):
     """If devices fill up just after the probe, one stores it, and it counts once there is space."""
     if is_raced:
         monkeypatch.setattr(Capacity, "require", AsyncMock())

@@ -65,7 +65,7 @@ async def bucket(request, autojump_clock):
 @pytest.mark.sample(bucket=["3 of 7"])
 @pytest.mark.parametrize("write", WRITES)
 @pytest.mark.parametrize("past", ["nothing", "object", "version", "object, now versioned"])
-async def test_a_refused_write_changes_nothing(bucket, write, past):
+async def test_a_refused_write_changes_nothing(bucket, write, past, autojump_clock):
     if past == "version":
         bucket.versioned = Versioning.ENABLED
     if past != "nothing" or write == "metadata":
@@ -84,7 +84,7 @@ async def test_a_refused_write_changes_nothing(bucket, write, past):
     assert await bucket.state() != before
 
 
-async def test_repeated_refusals_take_no_space(bucket):
+async def test_repeated_refusals_take_no_space(bucket, autojump_clock):
     bucket.fill(2)
     contents = set()
     for _ in range(3):
@@ -98,7 +98,7 @@ async def test_repeated_refusals_take_no_space(bucket):
 @pytest.mark.parametrize("write", WRITES)
 @pytest.mark.parametrize("versioned", [Versioning.OFF, Versioning.ENABLED])
 async def test_a_write_left_on_a_minority_does_not_block_deletion(
-    bucket, write, versioned, monkeypatch
+    bucket, write, versioned, monkeypatch, autojump_clock
 ):
     async def die(*_):
         raise OutcomeUnknownError("its process died")
@@ -118,7 +118,7 @@ async def test_a_write_left_on_a_minority_does_not_block_deletion(
     assert (await bucket.state())[1:3] == (None, [])
 
 
-async def test_one_voter_is_full_and_one_is_down(bucket):
+async def test_one_voter_is_full_and_one_is_down(bucket, autojump_clock):
     await bucket.put(b"old")
     bucket.fill(1)
     bucket.voters[1].replica.failed = "injected"

@@ -48,7 +48,7 @@ async def entries(seen):
     return await seen.local.read(reads.FRAGMENTS, FRAGMENT.prefix, FRAGMENT.write_id)
 
 
-async def test_the_fragment_is_indexed_and_readable(opened):
+async def test_the_fragment_is_indexed_and_readable(opened, autojump_clock):
     async with opened() as (replica, seen):
         await replica.put_fragment(FRAGMENT, {}, ARCHIVE, DEADLINE_S)
         assert [entry._replace(seal=b"") for entry in await entries(seen)] == [FRAGMENT]
@@ -57,7 +57,7 @@ async def test_the_fragment_is_indexed_and_readable(opened):
         stored.close()
 
 
-async def test_a_full_disk_is_reported_as_full(opened):
+async def test_a_full_disk_is_reported_as_full(opened, autojump_clock):
     async with opened() as (replica, seen):
         seen.device.payloads.disk.size_bytes = len(ARCHIVE) // 2
         with pytest.raises(DiskFullError):
@@ -67,7 +67,7 @@ async def test_a_full_disk_is_reported_as_full(opened):
 
 
 @pytest.mark.parametrize("step", ["create", "write", "sync", "link"])
-async def test_a_fragment_whose_file_failed_is_not_indexed(opened, step):
+async def test_a_fragment_whose_file_failed_is_not_indexed(opened, step, autojump_clock):
     def fail(operation, path):
         if operation == step:
             raise DiskError(operation, path, "broken")
@@ -79,7 +79,7 @@ async def test_a_fragment_whose_file_failed_is_not_indexed(opened, step):
         assert not await entries(seen)
 
 
-async def test_cancelling_abandons_the_upload(opened, monkeypatch):
+async def test_cancelling_abandons_the_upload(opened, monkeypatch, autojump_clock):
     abandoned = trio.Event()
 
     class Hanging:

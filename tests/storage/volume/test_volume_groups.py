@@ -15,7 +15,6 @@ from storage.volume.errors import ExistsError, MissingError, UnreachableError, V
 from storage.volume.groups import snapshot_together
 from tests.storage.volume.volume_rig import SIZE_BYTES, A, B, C, block, nodes
 
-pytestmark = pytest.mark.usefixtures("autojump_clock")
 LARGE = replace(LAYOUT, blocks=512)
 FINGERPRINT = "0123456789abcdef"
 
@@ -24,7 +23,7 @@ async def snapshots(node):
     return [[snapshot.name for snapshot in (await node.register(key)).snapshots] for key in (A, B)]
 
 
-async def test_a_group_snapshot_keeps_the_order_of_writes():
+async def test_a_group_snapshot_keeps_the_order_of_writes(autojump_clock):
     async def write_in_turns():
         async with (
             near.process.exports.open(await near.attach(A)) as first,
@@ -47,7 +46,7 @@ async def test_a_group_snapshot_keeps_the_order_of_writes():
         assert await near.read(A) > [first]
 
 
-async def test_a_refused_group_snapshot_changes_nothing():
+async def test_a_refused_group_snapshot_changes_nothing(autojump_clock):
     async with nodes() as (node,):
         await node.volumes.create(B, SIZE_BYTES)
         await node.volumes.snapshot(B, "s")
@@ -57,7 +56,9 @@ async def test_a_refused_group_snapshot_changes_nothing():
         assert await snapshots(node) == [[], ["s"]]
 
 
-async def test_an_interrupted_group_snapshot_is_finished_at_its_original_moment(monkeypatch):
+async def test_an_interrupted_group_snapshot_is_finished_at_its_original_moment(
+    monkeypatch, autojump_clock
+):
     async def fail_after_commit(ref, *arguments):
         if ref.key == B and (await snapshots(node))[0] == ["s"]:
             raise UnreachableError("planted")
@@ -78,7 +79,7 @@ async def test_an_interrupted_group_snapshot_is_finished_at_its_original_moment(
             await snapshot_together(node.volumes, [A, B], "s")
 
 
-async def test_concurrent_attempts_of_one_request_all_succeed():
+async def test_concurrent_attempts_of_one_request_all_succeed(autojump_clock):
     async with nodes(3) as cluster:
         await cluster[0].volumes.create(B, SIZE_BYTES)
         async with trio.open_nursery() as nursery:
@@ -88,7 +89,9 @@ async def test_concurrent_attempts_of_one_request_all_succeed():
 
 
 @pytest.mark.parametrize(("limit", "leaves_max"), [(1000, 1000), (1, 1000), (1000, 1)])
-async def test_a_diff_has_exactly_the_changed_blocks(limit, leaves_max, monkeypatch):
+async def test_a_diff_has_exactly_the_changed_blocks(
+    limit, leaves_max, monkeypatch, autojump_clock
+):
     monkeypatch.setattr(changes, "LEAVES_MAX", leaves_max)
     draw, blocks, states = random.Random(limit), {}, {}
     async with nodes(layout=LARGE) as (node,):
@@ -113,7 +116,7 @@ async def test_a_diff_has_exactly_the_changed_blocks(limit, leaves_max, monkeypa
             assert holes == {a: not new.get(a) for a in blocks if old.get(a, 0) != new.get(a, 0)}
 
 
-async def test_a_bitmap_is_cut_to_the_request_and_ends_with_its_base():
+async def test_a_bitmap_is_cut_to_the_request_and_ends_with_its_base(autojump_clock):
     async with nodes() as (node,):
         await node.volumes.snapshot(A, "old")
         await node.write(A, 1, 7)

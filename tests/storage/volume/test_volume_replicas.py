@@ -193,8 +193,7 @@ async def test_a_quota_holds_against_all_nodes_at_once(autojump_clock: MockClock
         await volumes.create("other/more", SIZE_BYTES)
 
 
-@pytest.mark.usefixtures("autojump_clock")
-async def test_concurrent_attempts_of_a_resize_do_not_exceed_the_quota(monkeypatch):
+async def test_concurrent_attempts_of_a_resize_do_not_exceed_the_quota(monkeypatch, autojump_clock):
     async def list_between_other_attempts(pool):
         with pytest.raises(NoRoomError):  # which withdraws the claim that all attempts share
             await other.volumes.resize(A, 9 * SIZE_BYTES)
