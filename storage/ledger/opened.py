@@ -23,7 +23,7 @@ from atoll.world import World
 from storage.data_folder import StorageFolder
 from storage.device.folder import DeviceFolder
 from storage.ledger.fsck import OpenDevice
-from storage.model.index import IndexFailedError
+from storage.model.index import IndexFailedError, IndexFullError
 from storage.node.peers import Peers
 from storage.node.running import read_config
 from storage.placement.epochs import Epochs
@@ -156,7 +156,7 @@ def _open_device(
             continue
         try:
             index = folder.open_index(folder.check(cluster.cluster_id, number))
-        except (RefusedError, IndexFailedError) as error:
+        except (RefusedError, IndexFailedError, IndexFullError) as error:
             opened.reasons[number] = str(error)
             continue
         client = DiskClient(world, str(node.disk_socket(number)))

@@ -16,13 +16,13 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple, Self, cast
 
-from atoll.world import Disk, DiskError, World
+from atoll.world import Disk, DiskError, DiskFullError, World
 from atoll.world.memory_disk import MemoryDisk
 from storage.device.checkpoints import Checkpoints
 from storage.device.journal import Change
 from storage.device.memory_index import MemoryIndex, MemorySnapshot, Table
 from storage.device.recovery import DATA_FILE, JOURNAL_FILE, LMDB_MAGIC, clean_journal, read_anchor
-from storage.model.index import Index, IndexCorruptedError, IndexFailedError
+from storage.model.index import Index, IndexCorruptedError, IndexFailedError, IndexFullError
 from storage.simulation.faults import FaultInjector, device_of
 from storage.simulation.process import Process
 
@@ -107,6 +107,8 @@ def open_index(
             return _Writer(cached, process, world, folder, open_environment(), check)
         if is_alone:
             open_environment().close()
+    except DiskFullError as error:
+        raise IndexFullError(str(error)) from error
     except DiskError as error:
         raise IndexFailedError(str(error)) from error
     return _Reader(cached, process, folder, faults)

@@ -15,7 +15,7 @@ from storage.data_folder import StorageFolder
 from storage.device.folder import DeviceFolder
 from storage.durability_cli import durability, fsck
 from storage.ledger.fsck import Findings, Fsck
-from storage.model.index import IndexFailedError
+from storage.model.index import IndexFailedError, IndexFullError
 from storage.processes.bootstrap import prepare
 from storage.writer.writer import Writer
 from tests.storage.storage_samples import Samples
@@ -107,3 +107,18 @@ def test_fsck_fails_if_an_index_vanishes_although_no_copy_is_missing(tmp_path, m
     monkeypatch.setattr(Fsck, "run", vanish)
     result = CliRunner().invoke(fsck, ["--data", str(tmp_path), "--json"], catch_exceptions=False)
     assert (result.exit_code, json.loads(result.stdout)["silent"]) == (1, [0])
+
+
+def test_fsck_names_a_device_without_space_to_replay_its_journal(tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr("storage.node.running.keep_quiet", lambda _: None)
+    make_store(tmp_path, 2, 2)
+    open_index = DeviceFolder.open_index
+
+    def refuse_the_first(folder, description):
+        if folder.root.name == "d0":
+            raise IndexFullError("No space left on device")
+        return open_index(folder, description)
+
+    monkeypatch.setattr(DeviceFolder, "open_index", refuse_the_first)
+    result = CliRunner().invoke(fsck, ["--data", str(tmp_path)], catch_exceptions=False)
+    assert "device 0 cannot be read: No space left" in result.output
