@@ -52,7 +52,9 @@ def fsck(env):
 @pytest.mark.parametrize(
     ("damage", "count"), [("payload", 1), ("description", 1), ("truncated", 4), ("gone", COUNT)]
 )
-async def test_damage_is_found_counted_quarantined_and_repaired(store, damage, count):
+async def test_damage_is_found_counted_quarantined_and_repaired(
+    store, damage, count, autojump_clock
+):
     env, device = store.memory, store.memory.devices[0]
     before, (name, place) = images(device.payloads), list(packed(device.index).items())[2]
     path = device.payloads.pack_path(place.pack)
@@ -75,7 +77,7 @@ async def test_damage_is_found_counted_quarantined_and_repaired(store, damage, c
     assert images(device.payloads) == before
 
 
-async def test_a_pack_is_read_once_in_order_and_in_large_pieces(store, monkeypatch):
+async def test_a_pack_is_read_once_in_order_and_in_large_pieces(store, monkeypatch, autojump_clock):
     offsets, read_into = [], MemoryFile.read_into
 
     def record_read(file, buffer, offset, **options):
@@ -90,7 +92,7 @@ async def test_a_pack_is_read_once_in_order_and_in_large_pieces(store, monkeypat
     assert len(offsets) <= COUNT / 2
 
 
-async def test_packs_of_all_laps_of_the_sequence_are_read(store):
+async def test_packs_of_all_laps_of_the_sequence_are_read(store, autojump_clock):
     device = store.memory.devices[0]
     for sequence in (RANGES - 1, RANGES, RANGES + 1, 7 * RANGES, 9 * RANGES + 5):
         device.writer.appender.close()
@@ -102,7 +104,7 @@ async def test_packs_of_all_laps_of_the_sequence_are_read(store):
     assert (await audit(store.memory)).payload_bytes == sum(place.size_bytes for place in places)
 
 
-async def test_the_ledger_dates_a_range_only_once_the_packs_were_read(store):
+async def test_the_ledger_dates_a_range_only_once_the_packs_were_read(store, autojump_clock):
     env = store.memory
 
     def fail_in_packs(operation, path):
@@ -118,7 +120,7 @@ async def test_the_ledger_dates_a_range_only_once_the_packs_were_read(store):
             }
 
 
-async def test_compaction_under_the_audit_is_no_damage(store):
+async def test_compaction_under_the_audit_is_no_damage(store, autojump_clock):
     device, duty = store.memory.devices[0], free_duty(store.memory.world.clock)
     (pack,) = device.payloads.list_packs()
 
@@ -132,7 +134,7 @@ async def test_compaction_under_the_audit_is_no_damage(store):
     assert (report.payloads_damaged, report.entries_damaged, report.failures) == (0, 0, [])
 
 
-async def test_a_damaged_place_hides_no_other_damage_in_its_pack(store):
+async def test_a_damaged_place_hides_no_other_damage_in_its_pack(store, autojump_clock):
     device = store.memory.devices[0]
     first, *_, last = packed(device.index)
     flip(device.payloads, last, 9)
@@ -143,7 +145,9 @@ async def test_a_damaged_place_hides_no_other_damage_in_its_pack(store):
     assert last.hex() in store.memory.disk.entries(device.payloads.quarantine)
 
 
-async def test_fsck_blames_no_payload_for_an_index_that_cannot_locate_it(store, monkeypatch):
+async def test_fsck_blames_no_payload_for_an_index_that_cannot_locate_it(
+    store, monkeypatch, autojump_clock
+):
     vanished = Mock(snapshot=Mock(side_effect=IndexFailedError("No such device")))
     monkeypatch.setattr(store.memory.devices[0].payloads, "index", vanished)
     findings = fsck(store.memory)

@@ -67,7 +67,7 @@ async def bucket(monkeypatch, autojump_clock):
         yield Bucket(memory, await memory.store.container("a", "c"), monkeypatch)
 
 
-async def test_an_inexact_deletion_costs_as_much_as_a_put(bucket):
+async def test_an_inexact_deletion_costs_as_much_as_a_put(bucket, autojump_clock):
     assert await bucket.cost(bucket.put()) == ["PutObject"]
     assert await bucket.cost(bucket.discard()) == ["PutObject"]
     assert await bucket.store.object(bucket.container, "o") is None
@@ -89,7 +89,7 @@ async def listed(monkeypatch, autojump_clock):
         yield bucket, memory.devices[number].replica
 
 
-async def test_a_local_row_saves_the_read_of_a_deletion(listed):
+async def test_a_local_row_saves_the_read_of_a_deletion(listed, autojump_clock):
     bucket, _ = listed
     written = [*await bucket.cost(bucket.put())]
     assert await bucket.cost(bucket.discard()) == written
@@ -99,7 +99,7 @@ async def test_a_local_row_saves_the_read_of_a_deletion(listed):
     assert bucket.requests == ["read"]
 
 
-async def test_an_outdated_local_row_does_not_decide(listed):
+async def test_an_outdated_local_row_does_not_decide(listed, autojump_clock):
     bucket, local = listed
 
     async def without_local(request):
@@ -118,13 +118,13 @@ async def test_an_outdated_local_row_does_not_decide(listed):
     assert await bucket.store.list_objects(bucket.container, Query()) == []
 
 
-async def test_deleting_a_missing_object_writes_nothing(bucket):
+async def test_deleting_a_missing_object_writes_nothing(bucket, autojump_clock):
     with pytest.raises(ObjectMissingError):
         await bucket.discard()
     assert bucket.requests == ["read"]
 
 
-async def test_a_conditional_write_reads_once(bucket):
+async def test_a_conditional_write_reads_once(bucket, autojump_clock):
     assert await bucket.cost(bucket.put(ABSENT)) == ["Promise", "read", "PutObject"]
     with pytest.raises(TagsRefusedError):
         await bucket.cost(bucket.put(ABSENT))
@@ -133,20 +133,20 @@ async def test_a_conditional_write_reads_once(bucket):
     assert await bucket.cost(bucket.discard(exists)) == ["Promise", "read", "PutObject"]
 
 
-async def test_a_deletion_that_causes_an_event_takes_a_round(bucket):
+async def test_a_deletion_that_causes_an_event_takes_a_round(bucket, autojump_clock):
     await bucket.store.update_container("a", "c", {LISTENERS[0]: "1"})
     bucket.container = await bucket.store.container("a", "c")
     await bucket.put()
     assert "Promise" in await bucket.cost(bucket.discard())
 
 
-async def test_an_object_that_the_local_replica_missed_is_deleted(bucket):
+async def test_an_object_that_the_local_replica_missed_is_deleted(bucket, autojump_clock):
     await bucket.without_first_voter(bucket.put())
     await bucket.discard()
     assert await bucket.store.object(bucket.container, "o") is None
 
 
-async def test_the_local_replica_does_not_decide_a_condition(bucket):
+async def test_the_local_replica_does_not_decide_a_condition(bucket, autojump_clock):
     await bucket.without_first_voter(bucket.put())
     with pytest.raises(TagsRefusedError):
         await bucket.put(ABSENT)
@@ -155,7 +155,9 @@ async def test_the_local_replica_does_not_decide_a_condition(bucket):
 
 
 @pytest.mark.parametrize("change", ["legal hold", "version"])
-async def test_a_deletion_from_before_versioning_spares_what_came_after(bucket, change):
+async def test_a_deletion_from_before_versioning_spares_what_came_after(
+    bucket, change, autojump_clock
+):
     store, records = bucket.store, [await bucket.put()]
 
     async def enable_and_change():

@@ -76,7 +76,7 @@ async def finish(store, root):
     await store.containers.replace_map(root, shard_map(root).finished())
 
 
-async def test_a_container_is_split_as_it_grows_and_merged_as_it_shrinks(memory):
+async def test_a_container_is_split_as_it_grows_and_merged_as_it_shrinks(memory, autojump_clock):
     store = memory.store
     for at in range(0, len(NAMES), 4):  # ascending names, as timestamps are
         await put(store, await current(store), *NAMES[at : at + 4])
@@ -106,7 +106,7 @@ async def test_no_split_with_an_old_node_or_without_a_further_device(
         assert await current(memory.store) == before
 
 
-async def test_records_from_before_a_split_still_write_and_read(memory):
+async def test_records_from_before_a_split_still_write_and_read(memory, autojump_clock):
     store = memory.store
     stale = [await current(store)]
     await put(store, stale[0], *NAMES[:8])
@@ -122,7 +122,9 @@ async def test_records_from_before_a_split_still_write_and_read(memory):
 
 
 @pytest.mark.parametrize("is_leased_during_copy", [False, True])
-async def test_a_lease_of_another_process_does_not_hide_a_split(four, is_leased_during_copy):
+async def test_a_lease_of_another_process_does_not_hide_a_split(
+    four, is_leased_during_copy, autojump_clock
+):
     settings = four.store.records.context.settings
     other = Store(four.world, four.clock, four.hasher, four.placement, four.voters, settings)
     leased = await current(other)
@@ -137,7 +139,7 @@ async def test_a_lease_of_another_process_does_not_hide_a_split(four, is_leased_
     assert await names_in(other, leased) == ["a"]
 
 
-async def test_writes_behind_the_copier_reach_the_new_shards(memory):
+async def test_writes_behind_the_copier_reach_the_new_shards(memory, autojump_clock):
     store = memory.store
     before = await current(store)
     await put(store, before, "a", "y")
@@ -151,7 +153,7 @@ async def test_writes_behind_the_copier_reach_the_new_shards(memory):
     assert await names_in(store) == ["b", "z"]
 
 
-async def test_writes_do_not_wait_for_a_keeper(memory):
+async def test_writes_do_not_wait_for_a_keeper(memory, autojump_clock):
     """The keeper died after each change of the map, before any shard knew of it."""
     store = memory.store
     root = await start(store, b"m")
@@ -161,7 +163,9 @@ async def test_writes_do_not_wait_for_a_keeper(memory):
     assert await names_in(store) == ["a", "b", "z"]
 
 
-async def test_the_copier_reads_only_from_devices_that_know_of_it(four, monkeypatch):
+async def test_the_copier_reads_only_from_devices_that_know_of_it(
+    four, monkeypatch, autojump_clock
+):
     await split(four.store, b"m")
     root = await start(four.store, b"c")
 
@@ -174,7 +178,7 @@ async def test_the_copier_reads_only_from_devices_that_know_of_it(four, monkeypa
         await copy(four.store, root)
 
 
-async def test_a_split_does_not_finish_before_even_an_empty_target_exists(four):
+async def test_a_split_does_not_finish_before_even_an_empty_target_exists(four, autojump_clock):
     root = await start(four.store, b"m")
     (source,) = four.store.containers.locations(root)
     targets = [four.store.records.router.location(root, n) for _, n in shard_map(root).targets]
@@ -188,7 +192,7 @@ async def test_a_split_does_not_finish_before_even_an_empty_target_exists(four):
         await resharding(four.store).run_once("a", "c")
 
 
-async def test_a_row_that_only_a_minority_has_is_not_copied(four):
+async def test_a_row_that_only_a_minority_has_is_not_copied(four, autojump_clock):
     store, root = four.store, await current(four.store)
     await put(store, root, "real")
     (location,) = store.containers.locations(root)
@@ -200,7 +204,7 @@ async def test_a_row_that_only_a_minority_has_is_not_copied(four):
 
 
 @pytest.mark.parametrize("down", range(4))
-async def test_a_split_with_a_device_down_loses_nothing(four, down):
+async def test_a_split_with_a_device_down_loses_nothing(four, down, autojump_clock):
     store, root = four.store, await current(four.store)
     lagging = four.devices[(down + 1) % 4].replica
     await put(store, root, "deleted")
@@ -213,7 +217,9 @@ async def test_a_split_with_a_device_down_loses_nothing(four, down):
     assert await names_in(store) == ["a", "z"]
 
 
-async def test_a_writer_that_dies_between_source_and_target_is_completed(four, monkeypatch):
+async def test_a_writer_that_dies_between_source_and_target_is_completed(
+    four, monkeypatch, autojump_clock
+):
     store = four.store
     root = await start(store, b"m")
     await copy(store, root)
@@ -231,7 +237,9 @@ async def test_a_writer_that_dies_between_source_and_target_is_completed(four, m
     assert await names_in(store) == NAMES[:8]
 
 
-async def test_a_root_is_not_purged_for_a_map_that_no_majority_has(four, monkeypatch):
+async def test_a_root_is_not_purged_for_a_map_that_no_majority_has(
+    four, monkeypatch, autojump_clock
+):
     async def stall(*_):
         await trio.lowlevel.checkpoint()
         return False
@@ -250,7 +258,7 @@ async def test_a_root_is_not_purged_for_a_map_that_no_majority_has(four, monkeyp
     assert device.index.measure()["rows"] == before
 
 
-async def test_versions_stay_with_their_name(memory):
+async def test_versions_stay_with_their_name(memory, autojump_clock):
     store = memory.store
     await store.update_container("a", "c", {VERSIONING: "Enabled"})
     root = await current(store)
@@ -264,14 +272,14 @@ async def test_versions_stay_with_their_name(memory):
     assert after == before
 
 
-async def test_shards_refuse_a_writer_that_missed_a_switch_of_versioning(four):
+async def test_shards_refuse_a_writer_that_missed_a_switch_of_versioning(four, autojump_clock):
     root = await split(four.store, b"m")
     await four.store.update_container("a", "c", {VERSIONING: "Enabled"})
     with pytest.raises(StoreError):
         await put(four.store, root, "a")
 
 
-async def test_a_quota_counts_all_shards(four):
+async def test_a_quota_counts_all_shards(four, autojump_clock):
     await four.store.update_container("a", "c", {"x-container-meta-quota-count": "2"})
     root = await split(four.store, b"m")
     await put(four.store, root, "a", "z")
@@ -280,7 +288,9 @@ async def test_a_quota_counts_all_shards(four):
 
 
 @pytest.mark.parametrize("step", [start, split])
-async def test_only_an_empty_container_is_deleted_and_its_shards_go_with_it(memory, step):
+async def test_only_an_empty_container_is_deleted_and_its_shards_go_with_it(
+    memory, step, autojump_clock
+):
     store = memory.store
     await split(store, b"c")
     root = await step(store, b"m")
@@ -298,7 +308,9 @@ async def test_only_an_empty_container_is_deleted_and_its_shards_go_with_it(memo
 
 
 @pytest.mark.parametrize("is_abandoned", [False, True])
-async def test_a_write_and_a_deletion_cannot_both_succeed(memory, monkeypatch, is_abandoned):
+async def test_a_write_and_a_deletion_cannot_both_succeed(
+    memory, monkeypatch, is_abandoned, autojump_clock
+):
     """The write arrives after the deletion has found its shard empty."""
     store = memory.store
     root = await split(store)
@@ -321,7 +333,7 @@ async def test_a_write_and_a_deletion_cannot_both_succeed(memory, monkeypatch, i
     assert await names_in(store) == ["z"]
 
 
-async def test_the_reaper_removes_a_sharded_container(four):
+async def test_the_reaper_removes_a_sharded_container(four, autojump_clock):
     store = four.store
     await put(store, await split(store, b"m"), "a", "z")
     await store.delete_account("a")
@@ -342,7 +354,7 @@ async def test_salvage_finds_the_objects_of_a_shard(autojump_clock):
         assert lost == ["a/c/lost"]
 
 
-async def test_a_late_keeper_does_not_undo_a_newer_map(four):
+async def test_a_late_keeper_does_not_undo_a_newer_map(four, autojump_clock):
     old = await start(four.store, b"m")
     assert await resharding(four.store).run_once("a", "c")
     newer = await split(four.store, b"c")
@@ -350,7 +362,7 @@ async def test_a_late_keeper_does_not_undo_a_newer_map(four):
     assert shard_map(await current(four.store)) == shard_map(newer)
 
 
-async def test_a_full_device_takes_the_records_of_shards_but_no_copies(four):
+async def test_a_full_device_takes_the_records_of_shards_but_no_copies(four, autojump_clock):
     root = await start(four.store, b"m")
     name = shard_name(root, shard_map(root).targets[0].number)
     record, hashes = (
@@ -363,7 +375,7 @@ async def test_a_full_device_takes_the_records_of_shards_but_no_copies(four):
     assert [group[0].status for group in writer.apply(groups)] == [Status.ACCEPTED, Status.FULL]
 
 
-async def test_a_device_gets_a_new_format_version_with_its_first_shard_map(four):
+async def test_a_device_gets_a_new_format_version_with_its_first_shard_map(four, autojump_clock):
     world = simulated_world(0)
     folder = DeviceFolder(world.disk, Path("/d"), lambda *_, **__: MemoryIndex())
     folder.format(world, "c0" * 16, 0, 1 << 20)

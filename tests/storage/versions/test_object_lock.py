@@ -73,6 +73,7 @@ async def test_a_locked_null_version_is_not_replaced(
     kind: str,
     write: Callable[[Compared, Versioning], Awaitable[None]],
     versioned: Versioning,
+    autojump_clock,
 ) -> None:
     await put_locked(env, kind, Versioning.OFF)
     with pytest.raises(LockedError):
@@ -92,7 +93,7 @@ async def test_a_locked_null_version_is_not_replaced(
 @pytest.mark.parametrize("is_current", [True, False])
 @pytest.mark.parametrize("kind", KINDS)
 async def test_a_locked_version_is_not_deleted(
-    env: Compared, kind: str, is_current: bool, versioned: Versioning
+    env: Compared, kind: str, is_current: bool, versioned: Versioning, autojump_clock
 ) -> None:
     record = await put_locked(env, kind, versioned)
     if not is_current:
@@ -121,7 +122,7 @@ async def test_a_locked_version_is_not_deleted(
 
 
 @pytest.mark.parametrize("kind", KINDS)
-async def test_a_locked_version_does_not_expire(env: Compared, kind: str) -> None:
+async def test_a_locked_version_does_not_expire(env: Compared, kind: str, autojump_clock) -> None:
     now_s = env.env.world.clock.wall_ns() // 10**9
     record = await put_locked(env, kind, Versioning.OFF, {"x-delete-at": str(now_s + 10)})
     replicas = [device.replica for device in env.env.devices.values()]
@@ -155,7 +156,7 @@ async def amend(env: Compared, changed: dict[str, str], *, bypass: bool = False)
     )
 
 
-async def test_a_retention_of_mode_compliance_only_grows(env: Compared) -> None:
+async def test_a_retention_of_mode_compliance_only_grows(env: Compared, autojump_clock) -> None:
     await put_locked(env, "compliance", Versioning.ENABLED)
     weaker: list[dict[str, str]] = [
         {},
@@ -176,7 +177,9 @@ async def test_a_retention_of_mode_compliance_only_grows(env: Compared) -> None:
     assert shown == longer | {HOLD: "ON", "other": "x"}
 
 
-async def test_a_retention_of_mode_governance_is_weakened_by_those_who_may(env: Compared) -> None:
+async def test_a_retention_of_mode_governance_is_weakened_by_those_who_may(
+    env: Compared, autojump_clock
+) -> None:
     await put_locked(env, "governance", Versioning.ENABLED)
     weaker = [
         {},
@@ -192,7 +195,7 @@ async def test_a_retention_of_mode_governance_is_weakened_by_those_who_may(env: 
 
 @pytest.mark.parametrize("kind", KINDS)
 async def test_what_another_replica_has_is_judged_unless_most_have_it(
-    env: Compared, kind: str
+    env: Compared, kind: str, autojump_clock
 ) -> None:
     null = await put_locked(env, kind, Versioning.OFF)
     version = await put_locked(env, kind, Versioning.ENABLED)

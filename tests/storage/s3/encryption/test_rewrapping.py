@@ -55,7 +55,7 @@ async def rig(request, autojump_clock):
         yield Rig(memory, await ensure_container(memory.store, "AUTH_test", "c"))
 
 
-async def test_an_expired_version_that_is_still_readable_is_rewrapped(rig):
+async def test_an_expired_version_that_is_still_readable_is_rewrapped(rig, autojump_clock):
     old = await rig.put("a", b"old", {"x-delete-at": "1"}, versioned=Versioning.ENABLED)
     await rig.put("a", b"new", versioned=Versioning.ENABLED)
     rig.secrets.append(NEW)
@@ -68,7 +68,7 @@ async def test_an_expired_version_that_is_still_readable_is_rewrapped(rig):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("expected", [b"new", None])
-async def test_a_rewrap_never_undoes_a_write(rig, expected):
+async def test_a_rewrap_never_undoes_a_write(rig, expected, autojump_clock):
     async def after(steps, action, *arguments):
         for _ in range(steps):
             await trio.lowlevel.checkpoint()
@@ -86,7 +86,7 @@ async def test_a_rewrap_never_undoes_a_write(rig, expected):
         assert await rig.read("a") == expected
 
 
-async def test_a_services_upload_outlives_the_version_that_it_began_with(rig):
+async def test_a_services_upload_outlives_the_version_that_it_began_with(rig, autojump_clock):
     async def engine():
         return rig.store
 
@@ -105,7 +105,7 @@ async def test_a_services_upload_outlives_the_version_that_it_began_with(rig):
 @pytest.mark.parametrize("versioned", [Versioning.OFF, Versioning.ENABLED])
 @pytest.mark.parametrize("size_bytes", [4, 4000])
 async def test_a_writer_that_stalls_through_a_retirement_stores_nothing(
-    rig, monkeypatch, versioned, size_bytes
+    rig, monkeypatch, versioned, size_bytes, autojump_clock
 ):
     async def stall(recorder, *arguments, **options):
         monkeypatch.undo()
@@ -120,7 +120,7 @@ async def test_a_writer_that_stalls_through_a_retirement_stores_nothing(
     assert await rig.read("a") == b"acknowledged"
 
 
-async def test_objects_under_a_revoked_key_are_rewrapped_and_deleted(rig):
+async def test_objects_under_a_revoked_key_are_rewrapped_and_deleted(rig, autojump_clock):
     await rig.put("a", b"data")
     await rig.put("b", b"data")
     rig.rotate()
@@ -130,7 +130,7 @@ async def test_objects_under_a_revoked_key_are_rewrapped_and_deleted(rig):
     assert (await rig.read("a"), await rig.read("b")) == (b"data", None)
 
 
-async def test_a_revoked_key_inside_an_object_is_refused(rig):
+async def test_a_revoked_key_inside_an_object_is_refused(rig, autojump_clock):
     wrapped = DataKeys(rig.store.world.random, lambda: rig.secrets).wrap(NEW, "backup")
     rig.rotate()
     attributes = Attributes("", {}, metadata_for(wrapped))
