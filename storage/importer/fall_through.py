@@ -196,6 +196,7 @@ class FallThrough:
                 )
             # The tombstone stops a copy that is under way.
             graft = Graft(version, record.created, record.written, _changed(stored))
+            await store.migration.carry_if_new(container, name)
             with suppress(PreconditionFailedError):
                 store_empty = store.grafts.store_empty
                 await change_at_home(store_empty, container, name, graft, State.TOMBSTONE, {})

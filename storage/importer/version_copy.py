@@ -61,6 +61,7 @@ class VersionCopy:
         with self.request():
             container, store_empty = await self.container(), self.store.grafts.store_empty
             graft, state = self._graft(container), State.DELETE_MARKER
+            await self.store.migration.carry_if_new(container, self.record.name)
             await change_at_home(store_empty, container, self.record.name, graft, state, system)
 
     async def put(self, upload: Upload, composite: Shown | None = None) -> None:

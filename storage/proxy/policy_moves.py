@@ -10,8 +10,9 @@ soon    Names live in the old policy. All writes take rounds of agreement, so th
         have ended.
 now     The keeper moves one name after the other (`storage.proxy.objects.policy_migration`). A name
         lives in the old policy until its mark says that it moved
-        (`storage.proxy.registers.forwarding`). Whoever stores an object moves its name first. So no
-        name is added to the old policy any more, and the move comes to an end.
+        (`storage.proxy.registers.forwarding`). Whoever stores an object, or any record of a new
+        name, moves the name first. So no name is added to the old policy any more, and the move
+        comes to an end.
 done    The container is of the new policy. Once all requests that looked for its names in the old
         one have ended, the keeper removes what is left there.
 

@@ -437,6 +437,8 @@ class Store:
         if container.is_importing:
             imports = self._imports_of(container)
             return await imports.delete_object(container, name, condition, versioned, marked)
+        if versioned is not Versioning.OFF:
+            await self.migration.carry_if_new(container, name)
         return await change_at_home(
             self.deletions.delete,
             container,

@@ -192,6 +192,7 @@ class Versions:
             await writes.list(target, [target.rows.current(current, added.changed)])
 
         with self._site.request():
+            await store.migration.carry_if_new(container, name)
             await change_at_home(write, container)
 
     async def forget(self, container: ContainerRecord, tombstone: ObjectRecord) -> None:

@@ -17,7 +17,7 @@ import trio
 
 from atoll.branch import Branch
 from atoll.log import get_logger
-from storage.model.container import ContainerRecord, is_same_stage
+from storage.model.container import ContainerRecord, Stage, is_same_stage
 from storage.model.errors import (
     MovedError,
     ObjectMissingError,
@@ -127,6 +127,22 @@ class NameMigration:
             except ObjectMissingError:
                 continue  # the object was replaced while it was copied
         raise UnavailableError(f"{object_name}: too many writers at once")
+
+    async def carry_if_new(self, container: ContainerRecord, object_name: str) -> None:
+        """Move a name that has no versions; call this before storing a record without a payload.
+
+        The keeper may have passed such a name, and would leave the record in the old policy. It
+        will still find a name with versions, whose payloads a deletion should not have to copy.
+        """
+        move = container.move
+        if move is None or move.stage is not Stage.NOW:
+            return
+        try:
+            current = await self._registers.current(self._writes.name(container, object_name))
+        except MovedError:
+            return
+        if current is None or not current.is_visible:
+            await self.carry(container, object_name)
 
     async def confirm_stage(self, container: ContainerRecord) -> None:
         """Check that no keeper has advanced a move, which may turn copies into the only data.

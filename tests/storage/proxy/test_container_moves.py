@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from storage.fleet.move_orders import Order, find_order, give_order
-from storage.model.container import Stage
+from storage.model.container import Move, Stage
 from storage.model.errors import (
     ContainerMovingError,
     LockedError,
@@ -334,3 +334,34 @@ async def test_a_pass_is_repeated_if_a_device_is_added_meanwhile(monkeypatch):
         await mover.run_once()
         assert await find_order(env.store, ACCOUNT, CONTAINER) is None
         assert await env.get("big") == BIG
+
+
+async def moving_container(env: Moving):
+    """Return the container at the stage in which the keeper moves its names to two copies."""
+    for stage in (Stage.SOON, Stage.NOW):
+        await env.store.containers.move(await env.container(), Move(stage, 2))
+    return await env.container()
+
+
+@pytest.mark.parametrize("versioned", [Versioning.ENABLED, Versioning.SUSPENDED])
+@pytest.mark.parametrize("past", ["nothing", "a deleted object"])
+async def test_a_delete_marker_of_a_new_name_survives_the_move(autojump_clock, versioned, past):
+    async with moving() as env:
+        if past != "nothing":
+            await env.put("o", b"old")
+            await env.store.delete_object(await env.container(), "o")
+        container = await moving_container(env)
+        # The keeper has passed this name, which had no records, or a tombstone about to expire.
+        deletion = await env.store.delete_object(container, "o", versioned=versioned)
+        await env.store.containers.move(container, Move(Stage.DONE, container.policy))
+        current = await env.store.current_version(await env.container(), "o")
+        assert current is not None
+        assert current.write_id == deletion.marker.write_id
+
+
+async def test_a_delete_marker_does_not_wait_for_older_versions_to_move(autojump_clock):
+    async with moving() as env:
+        await env.put("o", BIG, Versioning.ENABLED)
+        container = await moving_container(env)
+        await env.store.delete_object(container, "o", versioned=Versioning.ENABLED)
+        assert env.left_in("two") == []
