@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import asdict
 
 import trio
@@ -12,6 +13,7 @@ from atoll.ticking import rest
 from atoll.world import World
 from storage.duties.duty import Duty
 from storage.duties.failures import isolate
+from storage.model.index import IndexFailedError
 from storage.node.node import Node
 from storage.placement.rings_file import Stage
 from storage.proxy.erasure.repair import Repairs
@@ -114,6 +116,8 @@ class ReconstructionDuty:
             pause_s = interval_s if is_whole else min(2 * pause_s + RETRY_S_MIN, interval_s)
             if self._is_awaited():
                 pause_s = max(RETRY_S_MIN, self._node.follower.shorten(pause_s))
+            else:
+                reasons = (reasons[0], reasons[1], 0)  # the same change may need another sweep
             with trio.move_on_after(pause_s):
                 await trio.sleep(RETRY_S_MIN)
                 while self._reasons() in (reasons, NO_REASONS):
@@ -126,8 +130,17 @@ class ReconstructionDuty:
 
     def _is_awaited(self) -> bool:
         """Tell whether a change of the rings cannot end without another sweep."""
-        file = self._node.follower.rings.file
-        return file.stage is Stage.EMPTYING and self.swept < file.epoch
+        rings = self._node.follower.rings
+        if rings.file.stage is not Stage.EMPTYING:
+            return False
+        if self.swept < rings.file.epoch:
+            return True
+        # A leaving device is still a handoff, so it can get fragments after its sweep.
+        for number in self._node.devices.keys() - rings.intended.keys():
+            with suppress(IndexFailedError), self._node.devices[number].index.snapshot() as view:
+                if view.seek("fragments", b"") is not None:
+                    return True
+        return False
 
     def _reasons(self) -> tuple[int, int, int]:
         """Return values that call for a new sweep as soon as one of them changes.
