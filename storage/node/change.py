@@ -184,8 +184,7 @@ def _find_unreturned(
     nodes: Mapping[str, NodeFacts | None],
     gone: Collection[int],
 ) -> str:
-    staying = {one.id for ring in rings.by_name.values() for one in ring.devices if one is not None}
-    for number in sorted(owners.keys() - staying):
+    for number in sorted(rings.leaving):
         facts = nodes.get(owners[number])
         held = None if facts is None else facts.held.get(number)
         if held is None and number not in gone:

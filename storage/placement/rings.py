@@ -53,6 +53,12 @@ class Rings:
         }
 
     @property
+    def leaving(self) -> set[int]:
+        """In EMPTYING: the devices that no new ring lists, which must hand on what they hold."""
+        staying = {one.id for ring in self.by_name.values() for one in ring.devices if one}
+        return self.devices.keys() - staying
+
+    @property
     def lost(self) -> set[int]:
         """The devices of lost nodes that some ring still lists."""
         rings = (*self.by_name.values(), *self.other.values())

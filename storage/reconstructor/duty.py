@@ -135,8 +135,8 @@ class ReconstructionDuty:
             return False
         if self.swept < rings.file.epoch:
             return True
-        # A leaving device is still a handoff, so it can get fragments after its sweep.
-        for number in self._node.devices.keys() - rings.intended.keys():
+        # A repair that finds no other handoff can use a leaving device after its sweep.
+        for number in self._node.devices.keys() & rings.leaving:
             with suppress(IndexFailedError), self._node.devices[number].index.snapshot() as view:
                 if view.seek("fragments", b"") is not None:
                     return True

@@ -189,6 +189,8 @@ class Repairs:
         if any(not _holders(known, number) for number in numbers):
             others = self._placement.handoffs(name.policy, name.hash)[: len(own)]
             known |= await self._known(prefix, record.payload_id, set(others) - known.keys())
+            # The record may name devices that are being drained; those are the last choice.
+            known = dict(sorted(known.items(), key=lambda item: item[0] not in others))
         targets = _targets(own, known, gone)
         made = await self._make(name, record, fragments, targets)
         for number, device in enumerate(own):
@@ -395,7 +397,7 @@ def _targets(
 
     Args:
         own: the devices that the ring names, by number of the fragment.
-        known: what each device that answers has.
+        known: what each device that answers has; earlier ones are preferred as handoffs.
         gone: see `Repairs.repair`.
     """
     free = [device for device in known if device not in own and not _whole(known[device])]

@@ -8,7 +8,7 @@ import trio
 from storage.placement.voters import Placement
 from tests.storage.erasure.erasure_env import coded, some_bytes
 from tests.storage.erasure.reconstruction import Keeper
-from tests.storage.erasure.test_reconstructor import places
+from tests.storage.erasure.test_reconstructor import places, pull
 from tests.storage.memory_store import build_ring
 
 DATA = some_bytes(5000)
@@ -82,3 +82,17 @@ async def test_a_repair_that_outlasts_its_rings_removes_nothing(autojump_clock):
             keeper.epochs.enter(1, 0)
             resume.set()
         assert [len(devices) for devices in places(store, record).values()] == [2, 2, 2]
+
+
+async def test_a_repair_prefers_a_handoff_to_a_drained_device(autojump_clock):
+    async with coded("ec:2+1", devices=6) as store:
+        name = next(name for name in map(str, count()) if 5 in store.devices(name))
+        record, prefix, new = await store.put(name, DATA), store.prefix(name), placement(store, 5)
+        repairs = Keeper(store, placement=new).repairs
+        await repairs.repair(prefix, record)
+        own = new.fragments(store.container.policy, prefix[2:])
+        others = set(store.devices(name)) - {*own, 5}  # the record names these too
+        pull(store, own[0], *others)
+        await repairs.repair(prefix, record)
+        assert set(places(store, record)[0]) - {own[0]} <= set(range(5))
+        assert len(places(store, record)[0]) == 2

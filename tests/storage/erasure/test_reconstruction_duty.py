@@ -19,7 +19,7 @@ async def test_a_leaving_device_returns_a_fragment_that_it_got_after_its_sweep(a
         memory, own = store.memory, store.devices("o")
         (leaving,) = memory.devices.keys() - set(own)
         file = SimpleNamespace(stage=Stage.EMPTYING, epoch=1)
-        rings = SimpleNamespace(file=file, devices=memory.devices, intended=dict.fromkeys(own))
+        rings = SimpleNamespace(file=file, devices=memory.devices, leaving={leaving})
         node = SimpleNamespace(
             store=memory.store,
             placement=memory.placement,
