@@ -205,7 +205,9 @@ async def test_nvram_follows_a_server_and_ends_with_it(cloud, monkeypatch):
 
     async def is_silent():
         row = await cloud.compute.read(SYSTEM, servers.find, server.id)
-        return row["found"]["phase"] == Phase.SILENT
+        # A halted guest is reported like this too, just before the agent destroys it once.
+        is_destroyed = (await b.find())[server.id].phase is Phase.DEAD
+        return is_destroyed and row["found"]["phase"] == Phase.SILENT
 
     await eventually(is_silent)
     with monkeypatch.context() as patch:  # the agent waits, instead of destroying it in a loop
