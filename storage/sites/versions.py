@@ -198,11 +198,11 @@ class Versions:
     async def forget(self, container: ContainerRecord, tombstone: ObjectRecord) -> None:
         """Reclaim a tombstone early, so that its version id can exist again."""
         names = container.account, container.name, tombstone.name
+        reclaim, version = self._store.deletions.reclaim, tombstone.version_id
         with self._site.request():
-            if not await self._store.deletions.reclaim(
-                names, container.policy, tombstone.version_id, tombstone.changed
-            ):
-                raise UnavailableError("it was deleted here; restoring it needs all its devices")
+            for policy in dict.fromkeys((container.policy, container.moved.policy)):
+                if not await reclaim(names, policy, version, tombstone.changed):
+                    raise UnavailableError("it was deleted here; restoring it needs all devices")
 
 
 def _without(system: Mapping[str, str], names: frozenset[str]) -> dict[str, str]:
