@@ -402,6 +402,12 @@ class Builder:
             required_overload=required_overload(root),
         )
 
+    def move_replica(self, row: int, partition: int, device_id: int) -> None:
+        """Put a replica on a device that holds no other replica of its partition."""
+        self._table = self._table.copy()
+        self._table[row, partition] = device_id
+        self.version += 1
+
     def evacuate(self, device_ids: Collection[int], seed: int, now_hours: float) -> None:
         """Move all replicas off those of the given devices that have no weight.
 

@@ -166,8 +166,9 @@ class Change:
         self._node = running.node
         now_hours = running.world.clock.wall_ns() / NS_PER_HOUR
         rings = rings or self._node.follower.rings
+        cluster_id, hasher = self._node.cluster.cluster_id, self._node.store.hasher
         self.plan: Plan = plan_change(
-            rings, self._node.cluster.cluster_id, edit, now_hours, dead=dead, supersedes=supersedes
+            rings, cluster_id, edit, now_hours, dead=dead, supersedes=supersedes, hasher=hasher
         )
 
     async def preview(self) -> Preview:

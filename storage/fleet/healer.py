@@ -186,6 +186,7 @@ class Healer:
                     now_hours,
                     dead=dead,
                     supersedes=True,
+                    hasher=node.store.hasher,
                 )
             )
         except RingInputError as error:

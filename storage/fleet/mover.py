@@ -7,9 +7,8 @@ two nodes believe that they lead, the store decides between them.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Mapping
 from pathlib import Path
-from typing import TypeVar
 
 import trio
 
@@ -18,7 +17,7 @@ from atoll.log import get_logger
 from atoll.ticking import rest
 from atoll.world import DiskError, World
 from ring import RingFileError, RingInputError
-from storage.model.errors import OutcomeUnknownError, StoreError, UnavailableError
+from storage.model.errors import StoreError
 from storage.model.timestamp import ClockDriftError
 from storage.node.addresses import is_moving, with_new_address
 from storage.node.change import NodeFacts, next_step, step_back
@@ -30,7 +29,6 @@ from storage.placement.rings import Rings, check_successor, write_rings
 from storage.placement.rings_file import RingsFile, Stage, read_epoch
 from storage.rpc.errors import RpcError
 
-T = TypeVar("T")
 INTERVAL_S = 0.5
 DECISIONS_INTERVAL_S = 2.0
 PATIENCE_S = 60.0
@@ -108,25 +106,10 @@ class Mover:
             self.waiting = ""
 
     async def _take(self, file: RingsFile) -> None:
-        if await self._with_decisions(lambda decisions: decisions.decide(file)):
+        with self._node.epochs.request():
+            is_chosen = await self._decisions.decide(file)
+        if is_chosen:
             install_rings(self._world, self._node, self._folder, file)
-
-    async def _with_decisions(self, action: Callable[[Decisions], Awaitable[T]]) -> T:
-        """Read or write the decision record, if need be on the voters that the change keeps.
-
-        Without that, a change could not step back while a newcomer and the voter that it replaces
-        are both silent, which takes only one death if they are disks of one machine.
-        """
-        node = self._node
-        with node.epochs.request():
-            try:
-                return await action(self._decisions)
-            except (UnavailableError, OutcomeUnknownError):
-                rings = node.follower.rings
-                if step_back(rings.file) is None:
-                    raise
-            stayers = await self._world.threads.run(lambda: rings.placement(stayers_only=True))
-            return await action(Decisions(node.store.with_placement(stayers)))
 
     async def _continue(self, rings: Rings) -> None:
         """Start the next change that empties devices: one change moves one copy of a partition."""
@@ -137,7 +120,9 @@ class Mover:
         dead = rings.devices.keys() - devices_up(reports.values())
         cluster_id, now_hours = node.cluster.cluster_id, self._world.clock.wall_ns() / NS_PER_HOUR
         plan = await self._world.threads.run(
-            lambda: plan_change(rings, cluster_id, lambda _: None, now_hours, dead=dead)
+            lambda: plan_change(
+                rings, cluster_id, lambda _: None, now_hours, dead=dead, hasher=node.store.hasher
+            )
         )
         await self._take(plan.file)
 
@@ -166,7 +151,8 @@ class Mover:
         if now_s - self._looked_s < self._node.follower.shorten(DECISIONS_INTERVAL_S):
             return None
         self._looked_s = now_s
-        return await self._with_decisions(lambda decisions: decisions.newest(epoch))
+        with self._node.epochs.request():
+            return await self._decisions.newest(epoch)
 
 
 def leads(node: Node) -> bool:

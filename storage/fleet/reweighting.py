@@ -23,6 +23,7 @@ from storage.fleet.mover import PASSING, install_rings, leads
 from storage.fleet.space import find_overfull
 from storage.model.features import HEALING
 from storage.model.index import IndexFailedError
+from storage.model.path import PathHasher
 from storage.node.change import find_late, step_back
 from storage.node.decisions import Decisions
 from storage.node.node import Node
@@ -76,7 +77,11 @@ def relief_weights(
 
 
 def plan_weights(
-    rings: Rings, cluster_id: str, weights: Mapping[int, Weight], now_hours: float
+    rings: Rings,
+    cluster_id: str,
+    weights: Mapping[int, Weight],
+    now_hours: float,
+    hasher: PathHasher | None = None,
 ) -> Plan:
     """Plan new weights, which supersede those of a running change."""
     from storage.node.planning import plan_change
@@ -85,7 +90,7 @@ def plan_weights(
         set_weights(builder, weights)
         builder.set_overload(OVERLOAD)
 
-    return plan_change(rings, cluster_id, edit, now_hours, supersedes=True)
+    return plan_change(rings, cluster_id, edit, now_hours, supersedes=True, hasher=hasher)
 
 
 def takes_partitions_off(rings: Rings, plan: Plan, numbers: Collection[int]) -> bool:
@@ -192,7 +197,9 @@ class Reweighting:
 
     async def _plan(self, rings: Rings, weights: Mapping[int, Weight]) -> Plan:
         cluster_id, now_hours = self._node.cluster.cluster_id, self._world.clock.wall_ns() / 3.6e12
-        return await self._world.threads.run(plan_weights, rings, cluster_id, weights, now_hours)
+        return await self._world.threads.run(
+            plan_weights, rings, cluster_id, weights, now_hours, self._node.store.hasher
+        )
 
     async def _start(
         self, rings: Rings, weights: Mapping[int, Weight], spaces: Mapping[int, DeviceSpace]

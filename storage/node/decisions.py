@@ -10,7 +10,9 @@ from atoll.errors import RefusedError
 from storage.model.container import ContainerRecord
 from storage.model.errors import ObjectMissingError, PreconditionFailedError
 from storage.model.object import ObjectRecord
+from storage.model.path import PathHasher
 from storage.model.reserved import RINGS, SYSTEM_ACCOUNT
+from storage.placement.rings import CONTAINERS
 from storage.placement.rings_file import RingsFile
 from storage.proxy.engine import Attributes, BytesBody, Engine
 from storage.proxy.system_containers import ensure_container
@@ -18,6 +20,14 @@ from storage.proxy.system_containers import ensure_container
 NAME = "newest"
 FORMAT = "application/x-atoll-rings; version=1"
 _EPOCH = "epoch"
+
+
+def record_hashes(hasher: PathHasher) -> dict[str, bytes]:
+    """Return the hashes of the object and of its container, by the name of their ring."""
+    return {
+        CONTAINERS: hasher(SYSTEM_ACCOUNT, RINGS),
+        "objects-0": hasher(SYSTEM_ACCOUNT, RINGS, NAME),
+    }
 
 
 class Decisions:

@@ -15,7 +15,9 @@ from ring.device import Device
 from ring.errors import RingInputError
 from ring.limits import NO_DEVICE
 from ring.table import Table, with_rows
+from storage.model.path import PathHasher
 from storage.model.policies import Policies, Policy
+from storage.node.decisions import record_hashes
 from storage.placement.device_classes import admits, class_of, shortage
 from storage.placement.lost_devices import awaits_devices, lost_among
 from storage.placement.node_file import rpc_address
@@ -64,6 +66,7 @@ def plan_change(
     *,
     dead: Collection[int] = (),
     supersedes: bool = False,
+    hasher: PathHasher | None = None,
 ) -> Plan:
     """Return the plan for an edit of the devices.
 
@@ -75,6 +78,7 @@ def plan_change(
             edit of only such devices moves nothing else.
         supersedes: whether the plan may replace a running change, whose edits it then includes.
             It may be begun only in FILLING or EMPTYING, once `find_late` has found nobody.
+        hasher: locates the decision record; see `_keep_on_its_disks`.
 
     Raises:
         RingInputError: the edit is impossible, changes nothing, or leaves a policy with too few
@@ -92,6 +96,7 @@ def plan_change(
     other: dict[str, bytes] = {}
     copies: list[int] = []
     builders = _edited(rings, edit)
+    hashes = {} if hasher is None else record_hashes(hasher)
     waiting = {name for name, one in builders.items() if awaits_devices(one.devices, one.replicas)}
     for name, builder in builders.items():
         before, down = builder.table.copy(), {*dead, *lost_among(builder.devices)}
@@ -101,6 +106,8 @@ def plan_change(
                 _want_copies(builder, name, rings.policies)
                 moves = 1 if down else _count_moves(rings, name, builder)
                 _rebalance(builder, before, moves, file.epoch, now_hours)
+        if name in hashes:
+            _keep_on_its_disks(builder, before, rings.by_name[name].partition(hashes[name]))
         other[name] = builder.dump()
         after = builder.table
         came = (after != NO_DEVICE) & (after != with_rows(before, len(after)))
@@ -185,6 +192,26 @@ def _rebalance(builder: Builder, before: Table, moves: int, seed: int, now_hours
     missing = math.ceil(builder.replicas) - len(builder.table)
     for _ in range(max(missing, moves - 1)):  # each adds or moves one copy
         builder.rebalance(seed, now_hours, ignore_min_part_hours=True, only=unchanged)
+
+
+def _keep_on_its_disks(builder: Builder, before: Table, partition: int) -> None:
+    """Undo the moves of a partition between disks of one machine, unless a disk must be emptied.
+
+    During such a move, the machine has two of four voters. If it dies, the change must step back,
+    and the decision record needs a majority for that.
+    """
+    devices = {one.id: one for one in builder.devices if one}
+    after = builder.table[:, partition].tolist()
+    for row, (old, new) in enumerate(zip(before[:, partition].tolist(), after, strict=False)):
+        source, target = devices.get(old), devices.get(new)
+        if source is None or target is None or old in after:
+            continue
+        if source.weight and _location(source) == _location(target):
+            builder.move_replica(row, partition, old)
+
+
+def _location(device: Device) -> tuple[int, int, str]:
+    return device.region, device.zone, rpc_address(device)
 
 
 def edit_devices(edits: Mapping[int, Callable[[Device], Device]]) -> Edit:

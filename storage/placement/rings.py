@@ -139,23 +139,18 @@ class Rings:
         """Lineage and version of each ring."""
         return {name: (ring.lineage, ring.version) for name, ring in self.by_name.items()}
 
-    def placement(self, *, stayers_only: bool = False) -> Placement:
-        """Return which devices hold what, and which are about to; see `Placement`."""
+    def placement(self) -> Placement:
+        """Return which devices hold what, and which are about to."""
         if self.file.stage in (Stage.REST, Stage.EMPTYING):
             return self._place(self.by_name)
         way = Way(self.file.joined, self.file.left)
-        return self._place(self.by_name, self._place(self.other), way, stayers_only)
+        return self._place(self.by_name, self._place(self.other), way)
 
     def _place(
-        self,
-        rings: Mapping[str, Ring],
-        coming: Placement | None = None,
-        way: Way = NO_WAY,
-        stayers_only: bool = False,
+        self, rings: Mapping[str, Ring], coming: Placement | None = None, way: Way = NO_WAY
     ) -> Placement:
         objects = {one.number: rings[one.ring_name] for one in self.policies.all}
-        every_ring = rings[ACCOUNTS], rings[CONTAINERS], objects
-        return Placement(*every_ring, self.policies, coming, way, stayers_only=stayers_only)
+        return Placement(rings[ACCOUNTS], rings[CONTAINERS], objects, self.policies, coming, way)
 
 
 def ring_path(folder: Path, name: str) -> Path:

@@ -63,7 +63,6 @@ class Placement:
         policies: the policies of the cluster; without them, all objects are replicated.
         coming: during a change, the placement that the cluster is moving to.
         way: how far that change has come.
-        stayers_only: whether to count all voters that the change adds or removes as silent.
 
     Attributes:
         known: all storage policies.
@@ -78,8 +77,6 @@ class Placement:
         policies: Policies | None = None,
         coming: Placement | None = None,
         way: Way = NO_WAY,
-        *,
-        stayers_only: bool = False,
     ) -> None:
         self.known = policies or first_policies(())
         self.is_changing = coming is not None
@@ -96,10 +93,10 @@ class Placement:
             for number, ring in objects.items()
         }
         if coming is not None:
-            self._accounts.head_for(coming._accounts, way, stayers_only)
-            self._containers.head_for(coming._containers, way, stayers_only)
+            self._accounts.head_for(coming._accounts, way)
+            self._containers.head_for(coming._containers, way)
             for number, voters in self._objects.items():
-                voters.head_for(coming._objects[number], way, stayers_only)
+                voters.head_for(coming._objects[number], way)
 
     def adopt(self, other: Placement) -> None:
         """Take over the contents of another placement, made from newer versions of the rings."""
@@ -332,17 +329,6 @@ def _differences(
     return [found[pair] for pair in pairs]
 
 
-def stayers(old: tuple[int, ...], new: tuple[int, ...]) -> tuple[int, ...]:
-    """Return the voters that a change keeps, and negative ids that stand for silent devices.
-
-    There are so many of these that a majority of the result overlaps every majority at every step
-    of the change. They also keep a reader from concluding that it has heard all voters.
-    """
-    kept = [one for one in old if one in new]
-    count = max(len(old), len(new), len({*old, *new}) - 1)
-    return (*kept, *range(len(kept) - count, 0))
-
-
 class _Voters:
     def __init__(self, ring: Ring, count: int | None = None) -> None:
         self._ring = ring
@@ -353,12 +339,11 @@ class _Voters:
         self._copies: tuple[int, ...] = ()
         self._coming: _Voters | None = None
         self._way = NO_WAY
-        self._stayers_only = False
         self.joining: set[int] = set()
         self.arrivals = _nobody(ring.partitions)
         self.way = NO_WAY
 
-    def head_for(self, coming: _Voters, way: Way, stayers_only: bool) -> None:
+    def head_for(self, coming: _Voters, way: Way) -> None:
         """Start changing to other voters."""
         ours, theirs = self._of_partitions(), coming._of_partitions()
         newcomers, leavers = _differences(theirs, ours), _differences(ours, theirs)
@@ -368,7 +353,6 @@ class _Voters:
         self._newcomers = _by_range([some[way.joined :] for some in newcomers])
         self.arrivals = _by_range([some[way.left :] for some in newcomers])
         self._coming, self._way, self._ranges = coming, way, None
-        self._stayers_only = stayers_only
 
     def copies(self) -> tuple[int, ...]:
         if not self._copies:
@@ -412,8 +396,6 @@ class _Voters:
 
     def _between(self, voters: tuple[int, ...], coming: tuple[int, ...]) -> tuple[int, ...]:
         """Return the voters of a partition at this step on the way from some to others."""
-        if self._stayers_only:
-            return stayers(voters, coming)
         gone = [one for one in voters if one not in coming][: self._way.left]
         newcomers = [one for one in coming if one not in voters][: self._way.joined]
         return (*(one for one in voters if one not in gone), *newcomers)

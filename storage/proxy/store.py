@@ -131,15 +131,6 @@ class Store:
         """The storage policies of the cluster."""
         return self._placement.known
 
-    def with_placement(self, placement: Placement) -> Store:
-        """Return an engine that asks other voters. It serves only the system's own objects."""
-        context = self.records.context
-        other = Store(
-            self.world, self.clock, self.hasher, placement, context.voters, context.settings
-        )
-        other.features = self.features
-        return other
-
     def _imports_of(self, container: ContainerRecord) -> Imports:
         if self.imports is None:
             raise UnavailableError(f"{container.name} is being imported; use the S3 or Swift API")

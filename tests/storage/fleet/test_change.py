@@ -2,7 +2,7 @@
 
 import random
 from collections.abc import Callable
-from itertools import combinations, product
+from itertools import combinations
 
 import pytest
 
@@ -11,7 +11,6 @@ from storage.model.sums import RANGES
 from storage.node.change import NodeFacts, next_step
 from storage.placement.rings import Rings, open_rings
 from storage.placement.rings_file import Stage
-from storage.placement.voters import stayers
 from storage.proxy.agreement.quorum import majority
 from tests.storage.fleet.fleet_samples import POWER, add, address, begin, first_rings
 
@@ -153,17 +152,3 @@ def test_a_device_leaves_when_it_has_handed_on_what_it_held() -> None:
     after = next_step(rings, placement, standing(rings, held, 4)).next
     assert after is not None
     assert 1 not in open_rings(after, "test").devices
-
-
-def test_a_majority_of_the_stayers_meets_every_majority_of_a_change():
-    for kept, leaving, joining in product(range(6), range(4), range(4)):
-        old = tuple(range(kept + leaving))
-        new = (*range(kept), *range(10, 10 + joining))
-        voters = stayers(old, new)
-        needed = majority(len(voters))
-        assert [one for one in voters if one >= 0] == list(range(kept))
-        assert len(voters) > kept or old == new
-        if needed <= kept:
-            for count in range(kept, kept + leaving + joining + 1):
-                assert needed + majority(count) > count
-    assert stayers((1, 2, 3), (1, 2, 4)) == (1, 2, -1)

@@ -4,8 +4,6 @@ import pytest
 import trio
 
 from storage.fleet.devices import Change, Place, add_like, prepare_device
-from storage.model.reserved import RINGS, SYSTEM_ACCOUNT
-from storage.node.decisions import NAME
 from storage.node.running import Running
 from storage.placement.rings_file import Stage
 from storage.placement.weights import OVERLOAD
@@ -30,7 +28,7 @@ def test_the_change_steps_back_and_resumes_when_the_node_returns(monkeypatch, vi
         def edit(builder):
             builder.set_overload(OVERLOAD)  # as in a real cluster: it keeps replicas apart
             add_like(builder, host.rings.devices[victim], NEW, Place(weight=1.0))
-            builder.set_weight(victim, 0.0)
+            builder.set_weight(victim, 0.001)  # so that the decision record would move too
 
         async def add(_):
             running = Running(worker.process.world, DATA.root, host.config, worker.node)
@@ -45,12 +43,7 @@ def test_the_change_steps_back_and_resumes_when_the_node_returns(monkeypatch, vi
                 await trio.sleep(0.001)
         host.die()
 
-        hasher, placement = scene.worker.node.store.hasher, scene.rings.placement()
-        for voters in (
-            placement.container(hasher(SYSTEM_ACCOUNT, RINGS)),
-            placement.object(0, hasher(SYSTEM_ACCOUNT, RINGS, NAME)),
-        ):
-            assert len(set(voters) & set(host.devices)) == 2
+        assert any({victim, NEW} < {*one} for one in scene.rings.placement().voters_of_objects(0))
         await scene.until(lambda: scene.rings.file.stage is Stage.FILLING, seconds=30)
         await scene.call(scene.fill)
 
