@@ -402,10 +402,10 @@ class Builder:
             required_overload=required_overload(root),
         )
 
-    def move_replica(self, row: int, partition: int, device_id: int) -> None:
-        """Put a replica on a device that holds no other replica of its partition."""
+    def restore(self, earlier: Table, partition: int) -> None:
+        """Give a partition the devices that it has in an earlier table of this ring."""
         self._table = self._table.copy()
-        self._table[row, partition] = device_id
+        self._table[:, partition] = with_rows(earlier, len(self._table))[:, partition]
         self.version += 1
 
     def evacuate(self, device_ids: Collection[int], seed: int, now_hours: float) -> None:

@@ -11,6 +11,7 @@ from storage.model.container import ContainerRecord
 from storage.model.errors import ObjectMissingError, PreconditionFailedError
 from storage.model.object import ObjectRecord
 from storage.model.path import PathHasher
+from storage.model.policies import Policies
 from storage.model.reserved import RINGS, SYSTEM_ACCOUNT
 from storage.placement.rings import CONTAINERS
 from storage.placement.rings_file import RingsFile
@@ -22,11 +23,11 @@ FORMAT = "application/x-atoll-rings; version=1"
 _EPOCH = "epoch"
 
 
-def record_hashes(hasher: PathHasher) -> dict[str, bytes]:
+def record_hashes(hasher: PathHasher, policies: Policies) -> dict[str, bytes]:
     """Return the hashes of the object and of its container, by the name of their ring."""
     return {
         CONTAINERS: hasher(SYSTEM_ACCOUNT, RINGS),
-        "objects-0": hasher(SYSTEM_ACCOUNT, RINGS, NAME),
+        policies[0].ring_name: hasher(SYSTEM_ACCOUNT, RINGS, NAME),
     }
 
 

@@ -36,6 +36,7 @@ from storage.placement.rings import ACCOUNTS, Rings
 from storage.placement.rings_file import RingsFile, Stage
 from storage.placement.weights import set_weights, size_weights
 from storage.proxy.engine import Engine
+from storage.proxy.store import Store
 from storage.rpc.errors import CallRefusedError, PeerRefusedError, RpcError
 from storage.rpc.handshake import Identity
 from storage.rpc.hello import Hello, announced_in, handshake_key, salt_fingerprint
@@ -82,7 +83,7 @@ class Welcome(NamedTuple):
 
 async def take_in(
     world: World,
-    engine: Engine,
+    engine: Store,
     epochs: Epochs,
     rings: Rings,
     cluster_id: str,
@@ -128,7 +129,15 @@ async def take_in(
     now_hours = world.clock.wall_ns() / NS_PER_HOUR
     extends = may_extend(rings, facts_of_all(reports))
     plan = await world.threads.run(
-        partial(plan_change, rings, cluster_id, edit, now_hours, supersedes=extends)
+        partial(
+            plan_change,
+            rings,
+            cluster_id,
+            edit,
+            now_hours,
+            supersedes=extends,
+            hasher=engine.hasher,
+        )
     )
     file = replace(plan.file, nodes={**rings.file.nodes, node.address: number})
     with epochs.request():

@@ -78,7 +78,7 @@ def plan_change(
             edit of only such devices moves nothing else.
         supersedes: whether the plan may replace a running change, whose edits it then includes.
             It may be begun only in FILLING or EMPTYING, once `find_late` has found nobody.
-        hasher: locates the decision record; see `_keep_on_its_disks`.
+        hasher: locates the decision record; see `_undo_optional_move`.
 
     Raises:
         RingInputError: the edit is impossible, changes nothing, or leaves a policy with too few
@@ -96,7 +96,7 @@ def plan_change(
     other: dict[str, bytes] = {}
     copies: list[int] = []
     builders = _edited(rings, edit)
-    hashes = {} if hasher is None else record_hashes(hasher)
+    hashes = {} if hasher is None else record_hashes(hasher, rings.policies)
     waiting = {name for name, one in builders.items() if awaits_devices(one.devices, one.replicas)}
     for name, builder in builders.items():
         before, down = builder.table.copy(), {*dead, *lost_among(builder.devices)}
@@ -107,7 +107,7 @@ def plan_change(
                 moves = 1 if down else _count_moves(rings, name, builder)
                 _rebalance(builder, before, moves, file.epoch, now_hours)
         if name in hashes:
-            _keep_on_its_disks(builder, before, rings.by_name[name].partition(hashes[name]))
+            _undo_optional_move(builder, before, rings.by_name[name].partition(hashes[name]))
         other[name] = builder.dump()
         after = builder.table
         came = (after != NO_DEVICE) & (after != with_rows(before, len(after)))
@@ -194,24 +194,25 @@ def _rebalance(builder: Builder, before: Table, moves: int, seed: int, now_hours
         builder.rebalance(seed, now_hours, ignore_min_part_hours=True, only=unchanged)
 
 
-def _keep_on_its_disks(builder: Builder, before: Table, partition: int) -> None:
-    """Undo the moves of a partition between disks of one machine, unless a disk must be emptied.
+def _undo_optional_move(builder: Builder, before: Table, partition: int) -> None:
+    """Leave a partition where it was, unless a device must be emptied or its dispersion changes.
 
-    During such a move, the machine has two of four voters. If it dies, the change must step back,
-    and the decision record needs a majority for that.
+    While a partition moves, one machine may have two of its four voters. If that machine dies, the
+    change must step back, which needs a majority for the decision record.
     """
-    devices = {one.id: one for one in builder.devices if one}
-    after = builder.table[:, partition].tolist()
-    for row, (old, new) in enumerate(zip(before[:, partition].tolist(), after, strict=False)):
-        source, target = devices.get(old), devices.get(new)
-        if source is None or target is None or old in after:
-            continue
-        if source.weight and _location(source) == _location(target):
-            builder.move_replica(row, partition, old)
+    weighted = {one.id: one for one in builder.devices if one and one.weight}
+    old, new = (
+        [weighted.get(number) for number in table[:, partition].tolist() if number != NO_DEVICE]
+        for table in (before, builder.table)
+    )
+    if old != new and all(old) and _dispersion(old) == _dispersion(new):
+        builder.restore(before, partition)
 
 
-def _location(device: Device) -> tuple[int, int, str]:
-    return device.region, device.zone, rpc_address(device)
+def _dispersion(devices: Iterable[Device | None]) -> list[list[int]]:
+    """Return how many of some devices share each region, zone and node."""
+    domains = [(one.region, one.zone, rpc_address(one)) for one in devices if one]
+    return [sorted(Counter(one[:depth] for one in domains).values()) for depth in (1, 2, 3)]
 
 
 def edit_devices(edits: Mapping[int, Callable[[Device], Device]]) -> Edit:
