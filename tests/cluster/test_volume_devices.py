@@ -40,6 +40,11 @@ def test_the_newest_writes_are_counted_and_repaired(cloud: RunningCloud) -> None
         done = cloud.atoll(command, "--json")
         return done.returncode, json.loads(done.stdout)["open_segments"]["short"]
 
+    def written() -> list[Path]:
+        """Leave out the next segment, which is created ahead of time."""
+        files = cloud.storage.devices.glob("*/open/*")
+        return [path for path in files if path.read_bytes()[Layout().block_offset(3)]]
+
     def flip(path: Path) -> None:
         with path.open("r+b") as file:
             file.seek(Layout().block_offset(3))
@@ -47,12 +52,12 @@ def test_the_newest_writes_are_counted_and_repaired(cloud: RunningCloud) -> None
 
     cloud.start(*FLAGS)
     qemu_io(uri := attach(cloud), "write -P 1 0 1M", "write -P 1 1M 4k")
-    flip(next(cloud.storage.devices.glob("*/open/*")))
+    flip(written()[0])
     assert count("fsck") == (1, {"default/disk": 2})
     wait_for(lambda: count("fsck") == (0, {}), 120)
     qemu_io(uri, "read -P 1 0 1M", "write -P 2 0 1M", "write -P 2 1M 4k", "sleep 1000")
     assert cloud.stop() == 0
-    first, *others = cloud.storage.devices.glob("*/open/*")
+    first, *others = written()
     first.unlink()
     assert "default/disk: some of its newest writes lack a copy" in cloud.atoll("durability").stdout
     for path in others:
