@@ -270,7 +270,10 @@ def test_a_full_device_gives_room_back(cloud: RunningCloud) -> None:
         with pytest.raises(AssertionError, match="No space left"):
             qemu_io(uri, "write -P 1 0 400M")
         qemu_io(uri, "discard 1M 399M", "write -P 2 1M 60M", "read -P 1 0 1M")
-        run("fallocate", "-l", str(shutil.disk_usage(folder).free - 8 * MIB), str(folder / "other"))
+        # In small steps, because the volume still takes space in the background.
+        with (folder / "other").open("wb", buffering=0) as other:
+            while shutil.disk_usage(folder).free > 8 * MIB:
+                other.write(bytes(MIB))
         volume(cloud, "detach", "disk")
         volume(cloud, "delete", "disk")
         wait_for(lambda: shutil.disk_usage(folder).free > 60 * MIB, 120)

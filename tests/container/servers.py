@@ -4,6 +4,7 @@ The image needs no container engine here: its entry point runs as process 1 of n
 its own files, with a read-only root and a uid that has no name.
 """
 
+import atexit
 import json
 import os
 import signal
@@ -42,8 +43,9 @@ def unpacked_image():
     """Return the image's files and its configuration."""
     if not (IMAGES / "storage").exists():
         pytest.skip("the image is not installed; see tools/long/image.sh")
-    buildah("rm", "--all")
-    files = buildah("mount", buildah("from", "--pull-never", "localhost/atoll"))
+    container = buildah("from", "--pull-never", "localhost/atoll")
+    atexit.register(buildah, "rm", container)  # only this one: other files may run meanwhile
+    files = buildah("mount", container)
     return files, json.loads(buildah("inspect", "--type=image", "localhost/atoll"))["Docker"][
         "config"
     ]
