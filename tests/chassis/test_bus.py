@@ -194,6 +194,8 @@ async def test_a_broker_that_restarts_loses_nothing(
     world = real_world()
     settings = BusSettings(url=broker.url, deadline_s=60)
     async with open_bus(settings, world) as bus:
+        # RabbitMQ 3.10 can forget the queue that it created last, if it is killed at that moment.
+        await bus.cast("waiting", {"n": 0})
         receiver = Receiver()
         await nursery.start(bus.serve, "steady", receiver)
         await bus.cast("steady", {"n": 0})
@@ -213,7 +215,7 @@ async def test_a_broker_that_restarts_loses_nothing(
             count = len(receiver.messages) + 1  # one came twice
         waited = Receiver()
         await nursery.start(bus.serve, "waiting", waited)
-        assert await waited.wait(1) == [{"n": 1}]
+        assert sorted(body["n"] for body in await waited.wait(2)) == [0, 1]
 
 
 async def _double(message: Message) -> dict[str, int]:
