@@ -18,7 +18,9 @@ NEW = 3
 
 @pytest.mark.parametrize("stage", [Stage.JOINING, Stage.PROVING], ids=lambda one: one.name)
 @pytest.mark.parametrize("victim", [0, 1], ids=["leader", "follower"])
-def test_the_change_steps_back_and_resumes_when_the_node_returns(monkeypatch, victim, stage):
+@pytest.mark.parametrize("is_emptied", [False, True], ids=["lighter", "emptied"])
+def test_the_change_resumes_when_the_node_returns(monkeypatch, is_emptied, victim, stage):
+    """Meanwhile it steps back, unless an emptied disk makes the decision record move too."""
     monkeypatch.setattr(machine, "DUTIES", ("healer", "replicator"))
 
     async def story(scene):
@@ -28,7 +30,7 @@ def test_the_change_steps_back_and_resumes_when_the_node_returns(monkeypatch, vi
         def edit(builder):
             builder.set_overload(OVERLOAD)  # as in a real cluster: it keeps replicas apart
             add_like(builder, host.rings.devices[victim], NEW, Place(weight=1.0))
-            builder.set_weight(victim, 0.001)  # so that the decision record would move too
+            builder.set_weight(victim, 0 if is_emptied else 0.001)
 
         async def add(_):
             running = Running(worker.process.world, DATA.root, host.config, worker.node)
@@ -44,8 +46,11 @@ def test_the_change_steps_back_and_resumes_when_the_node_returns(monkeypatch, vi
         host.die()
 
         assert any({victim, NEW} < {*one} for one in scene.rings.placement().voters_of_objects(0))
-        await scene.until(lambda: scene.rings.file.stage is Stage.FILLING, seconds=30)
-        await scene.call(scene.fill)
+        if is_emptied:
+            await trio.sleep(30)
+        else:
+            await scene.until(lambda: scene.rings.file.stage is Stage.FILLING, seconds=30)
+            await scene.call(scene.fill)
 
         host.is_dead = False
         await scene.until(lambda: scene.rings.file.stage is Stage.REST)
