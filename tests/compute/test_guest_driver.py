@@ -144,6 +144,22 @@ async def test_a_guest_that_has_booted_does_what_it_is_asked(rig: Rig) -> None:
         await driver.forget(one.id)
 
 
+@pytest.mark.parametrize("rig", [one for one in LONG if "libvirt" in one.values], indirect=True)
+async def test_a_guest_that_releases_a_disk_while_it_is_observed_is_not_silent(
+    rig: Rig, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    from compute.driver.libvirt import domain  # an optional dependency
+
+    disk, targets_of = rig.new_disk(), domain.targets_of
+    one = guest(disk)
+    async with rig.open() as driver:
+        await driver.start(CLOUD, one, {})
+        monkeypatch.setattr(domain, "targets_of", lambda xml: targets_of(xml) | {"gone": "vdz"})
+        found = (await driver.find())[one.id]
+        assert (found.phase, set(found.sizes_bytes)) == (Phase.READY, {disk.id})
+        await driver.forget(one.id)
+
+
 async def test_a_suspended_guest_comes_back_until_its_power_is_cut(rig: Rig) -> None:
     one = guest(rig.new_disk())
     async with rig.open() as driver:

@@ -56,10 +56,14 @@ def look(domain: Any, spec: Spec) -> Found:
         was_shut_down = reason == libvirt.VIR_DOMAIN_SHUTOFF_SHUTDOWN
         return spec.found(Phase.HALTED if was_shut_down else Phase.DEAD)
     targets, guest = targets_of(domain.XMLDesc()), spec.guest
+    sizes_bytes = {}
+    for id_, target in targets.items():
+        with suppress(libvirt.libvirtError):  # the guest may have just released the disk
+            sizes_bytes[id_] = domain.blockInfo(target)[0]
     return replace(
         spec.found(PHASES.get(execute(domain, "query-status")["status"], Phase.RUNNING)),
         devices=frozenset((*targets, *filter(None, _slots(domain).values()))),
-        sizes_bytes={id_: domain.blockInfo(target)[0] for id_, target in targets.items()},
+        sizes_bytes=sizes_bytes,
         vcpus=guest.vcpus,
         vcpus_max=guest.vcpus,
         memory_mib=guest.memory_mib,
