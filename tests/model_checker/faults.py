@@ -57,7 +57,9 @@ def change_rings(index: int, arguments: tuple[str, ...], cluster: Cluster) -> No
     def start() -> None:
         if cluster.rings().intended == before:
             command = "device", *arguments, "--timeout", str(next(timeouts_s))
-            raise Unavailable(cluster.nodes[index].atoll(*command, patience_s=DEADLINE_S).stderr)
+            done = cluster.nodes[index].atoll(*command, patience_s=DEADLINE_S)
+            if cluster.rings().intended == before:
+                raise Unavailable(done.stderr)
 
     retry(start)  # the command refuses if a policy move has just issued new rings
 
