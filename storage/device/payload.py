@@ -29,8 +29,8 @@ from blake3 import blake3
 from typing_extensions import Buffer
 
 from atoll.buffers import allocate
-from atoll.world import Disk, DiskError, File, UnreadableError
-from storage.device.pack_format import PACK_ID_BYTES, Place
+from atoll.world import Disk, DiskError, File, FileTooLargeError, UnreadableError, read_file
+from storage.device.pack_format import PACK_ID_BYTES, PACKED_BYTES_MAX, Place
 from storage.device.pack_index import find_place
 from storage.model.blocks import BLOCK_SIZE_BYTES
 from storage.model.index import Index, IndexFailedError
@@ -177,6 +177,13 @@ class PayloadFolder:
         except FileNotFoundError:
             return False
         return True
+
+    def has_intact_file(self, name: bytes, seal: bytes) -> bool:
+        """Return whether a payload that fits into a pack has an intact file of its own."""
+        try:
+            return is_intact(read_file(self.disk, self.path(name), 2 * PACKED_BYTES_MAX), seal)
+        except (FileNotFoundError, FileTooLargeError, DiskError):
+            return False
 
     def open(self, write_id: bytes, size_bytes: int, seal: bytes) -> PayloadReader:
         """Open a payload for verified reads.

@@ -320,6 +320,21 @@ class Transaction:
             return self.payloads.is_damaged(name, size_bytes, file_seal, block)
         return self.payloads.is_entry_damaged(place, file_seal or place.seal)
 
+    def fall_back_to_file(self, name: bytes, size_bytes: int, file_seal: bytes) -> bool:
+        """Replace a damaged entry with the intact file that conversion has not deleted yet.
+
+        Returns:
+            Whether there is such a file. Otherwise nothing changes.
+        """
+        place = find_place(self.batch, name)
+        if place is None or not self.payloads.has_intact_file(name, file_seal):
+            return False
+        self.packs.remove(name)
+        self.rely_on(name)
+        self.pack_later(name, size_bytes, file_seal)
+        self.retired[name] = partial(self.payloads.set_entry_aside, place)
+        return True
+
     def set_aside(self, name: bytes) -> None:
         """Remove a damaged payload; one in a pack or a file goes into quarantine."""
         has_file = self.packs.dequeue(name) and self.payloads.has_file(name)

@@ -108,6 +108,8 @@ def mark_damaged(txn: Transaction, ask: MarkFragmentDamaged) -> Decision:
         return Decision(Outcome(Status.MISSING))
 
     def effect() -> None:
+        if txn.fall_back_to_file(held.file_name, size_bytes, held.seal):
+            return
         txn.set_aside(held.file_name)
         _sum_up(txn, held, -1)
         txn.batch.put(TABLE, held.key, encode_fragment(held._replace(is_damaged=True)))

@@ -371,6 +371,8 @@ def mark_damaged(txn: Transaction, ask: MarkDamaged) -> Decision:
         return Decision(Outcome(Status.MISSING))
 
     def effect() -> None:
+        if txn.fall_back_to_file(held.payload_id, held.stored_size_bytes, held.location.seal):
+            return
         txn.set_aside(held.payload_id)
         rewrite(txn, prefix, held, held._replace(location=Location(Where.DAMAGED)))
 

@@ -24,6 +24,7 @@ from storage.model.mutation import (
     Authority,
     DropFragments,
     MarkDamaged,
+    MarkFragmentDamaged,
     PackFragment,
     PutFragment,
     PutObject,
@@ -242,6 +243,26 @@ def test_only_a_damaged_entry_is_quarantined_and_compaction_waits_for_that(where
     device.settle()
     assert device.writer.compaction.deleted == 1
     assert device.has(1)
+
+
+@pytest.mark.parametrize("suffix", [b"", b"\0"], ids=["object", "fragment"])
+@pytest.mark.parametrize("is_file_intact", [True, False])
+def test_an_entry_that_is_damaged_during_conversion_falls_back_to_its_file(is_file_intact, suffix):
+    device, name = Device(), stamp(0) + suffix
+    assert device.accepts(device.publish(0, suffix))
+    device.writer.transact(convert_some)  # packs the file; the next step would delete it
+    device.rot(name)
+    if not is_file_intact:
+        device.disk.files[device.payloads.path(name)].written[5] ^= 1
+    subject = 0, bytes(16), stamp(0)
+    assert device.accepts(MarkFragmentDamaged(*subject, 0) if suffix else MarkDamaged(*subject))
+    assert device.disk.entries(device.payloads.quarantine) == [name.hex()]
+    device.cut_power()
+    device.settle()
+    assert device.payloads.has(name) == is_file_intact
+    if is_file_intact:
+        assert device.payloads.place(name)
+        assert device.has(0, suffix)
 
 
 @pytest.mark.parametrize("is_damaged", [False, True])
