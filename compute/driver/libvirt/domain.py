@@ -8,7 +8,7 @@ while libvirt fills them from the bottom up.
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any
@@ -56,14 +56,10 @@ def look(domain: Any, spec: Spec) -> Found:
         was_shut_down = reason == libvirt.VIR_DOMAIN_SHUTOFF_SHUTDOWN
         return spec.found(Phase.HALTED if was_shut_down else Phase.DEAD)
     targets, guest = targets_of(domain.XMLDesc()), spec.guest
-    sizes_bytes = {}
-    for id_, target in targets.items():
-        with suppress(libvirt.libvirtError):  # the guest may have just released the disk
-            sizes_bytes[id_] = domain.blockInfo(target)[0]
     return replace(
         spec.found(PHASES.get(execute(domain, "query-status")["status"], Phase.RUNNING)),
         devices=frozenset((*targets, *filter(None, _slots(domain).values()))),
-        sizes_bytes=sizes_bytes,
+        sizes_bytes=_sizes_bytes(domain, targets),
         vcpus=guest.vcpus,
         vcpus_max=guest.vcpus,
         memory_mib=guest.memory_mib,
@@ -118,6 +114,20 @@ def unplug(domain: Any, id_: str) -> None:
     for command in ("netdev_del", "device_del"):
         with suppress(RefusedError):  # already requested
             execute(domain, command, id=device_name(id_))
+
+
+def _sizes_bytes(domain: Any, targets: Mapping[str, str]) -> dict[str, int]:
+    """Return the size of each disk, except of those that the guest has just released."""
+    sizes_bytes = {}
+    for id_, target in targets.items():
+        try:
+            sizes_bytes[id_] = domain.blockInfo(target)[0]
+        except libvirt.libvirtError as error:
+            # The disk leaves QEMU first, and libvirt's description of the domain a moment later.
+            is_gone = error.get_error_code() == libvirt.VIR_ERR_INVALID_ARG
+            if not (is_gone or "cannot find statistics" in str(error)):
+                raise
+    return sizes_bytes
 
 
 def _slots(domain: Any) -> dict[int, str | None]:
