@@ -20,7 +20,7 @@ NEW = 3
 @pytest.mark.parametrize("victim", [0, 1], ids=["leader", "follower"])
 @pytest.mark.parametrize("is_emptied", [False, True], ids=["lighter", "emptied"])
 def test_the_change_resumes_when_the_node_returns(monkeypatch, is_emptied, victim, stage):
-    """Meanwhile it steps back, unless an emptied disk makes the decision record move too."""
+    """Meanwhile it must step back, except if an emptied disk makes the decision record move."""
     monkeypatch.setattr(machine, "DUTIES", ("healer", "replicator"))
 
     async def story(scene):
@@ -48,6 +48,7 @@ def test_the_change_resumes_when_the_node_returns(monkeypatch, is_emptied, victi
         assert any({victim, NEW} < {*one} for one in scene.rings.placement().voters_of_objects(0))
         if is_emptied:
             await trio.sleep(30)
+            assert scene.rings.file.stage is not Stage.REST
         else:
             await scene.until(lambda: scene.rings.file.stage is Stage.FILLING, seconds=30)
             await scene.call(scene.fill)
