@@ -96,7 +96,7 @@ def mark_damaged(txn: Transaction, ask: MarkFragmentDamaged) -> Decision:
     """Set a damaged archive aside, and note that the payload must be repaired.
 
     If the archive turns out to be good, it stays: it may have been rebuilt since the damage was
-    found.
+    found. No repair is needed either if `Transaction.fall_back_to_file` finds a good copy.
     """
     prefix = object_prefix(ask.policy, ask.name_hash)
     held = read_fragment(txn.batch, fragment_key(prefix, ask.write_id, ask.number))

@@ -360,7 +360,7 @@ def mark_damaged(txn: Transaction, ask: MarkDamaged) -> Decision:
     """Set a damaged payload aside. Its record keeps its timestamp, but leaves the range's sum.
 
     If the payload turns out to be good, it stays: it may have been replaced since the damage was
-    found.
+    found. The record also stays as it is if `Transaction.fall_back_to_file` finds a good copy.
     """
     prefix = object_prefix(ask.policy, ask.name_hash)
     held = find_write(txn.batch, prefix, ask.write_id)
