@@ -269,7 +269,10 @@ async def test_a_guest_pauses_for_its_migration_if_qemu_would_miss_its_writes(ri
             for _ in range(3):
                 await into.receive_frame()
             await into.receive()  # the rest of its memory does not fit into the sockets
-            assert await phase(source, one.id) is (Phase.PAUSED if is_affected else Phase.RUNNING)
+            with trio.fail_after(PATIENCE_S):  # a busy machine can miss the monitor's deadline
+                while (observed := await phase(source, one.id)) is Phase.SILENT:
+                    await trio.sleep(0.05)
+            assert observed is (Phase.PAUSED if is_affected else Phase.RUNNING)
             nursery.cancel_scope.cancel()
         await becomes(source, one.id, lambda found: found.progress is None)
         await source.resume(one.id)

@@ -103,8 +103,10 @@ async def test_disks_and_interfaces_come_and_go(cloud: Nova) -> None:
     await until(lambda: cloud.shelf.volumes[volume_id].volume.status == "available")
     await alice.do("DELETE", f"{ports}/{port_id}")
     await until(lambda: cloud.wires.ports[port_id].owner is None)
+    with trio.fail_after(PATIENCE_S):  # the server's record changes after the port's
+        while len(await alice.get(ports)) != 1:
+            await trio.sleep(0.02)
     assert await alice.get(volumes) == []
-    assert len(await alice.get(ports)) == 1
 
 
 async def until(is_so: Callable[[], bool]) -> None:
