@@ -222,6 +222,16 @@ def _is_off(server: ServerRow) -> bool:
     return server["found"].get("phase", Phase.DEAD) in (Phase.DEAD, Phase.HALTED)
 
 
+def has_released(server: ServerRow, device_id: str) -> bool:
+    """Return whether the host's last report shows that the guest no longer has a device."""
+    reported = server["found"]
+    if _is_off(server):
+        return True
+    if reported["phase"] in (Phase.SILENT, Phase.STARTING):  # such reports list no devices
+        return False
+    return device_id not in (*reported["devices"], *reported.get("halves", ()))
+
+
 async def _plug(job: Job, facts: Facts) -> None:
     """Hot-plug a device and wait for the guest. A stopped guest gets it at its next start."""
 
@@ -236,11 +246,7 @@ async def _plug(job: Job, facts: Facts) -> None:
 
 async def _unplug(job: Job, facts: Facts) -> None:
     def is_free(_tx: Transaction, server: ServerRow) -> bool:
-        reported = server["found"]
-        return _is_off(server) or facts["id"] not in (
-            *reported["devices"],
-            *reported.get("halves", ()),
-        )
+        return has_released(server, facts["id"])
 
     await _set_state(job, facts, LEAVING)
     await guests.wait(job, is_free, f"The guest did not release the {facts['table']}", DEADLINE_S)
