@@ -31,6 +31,8 @@ from compute.driver.interface import (
 from compute.driver.streams import Buffered
 from compute.protocol.desired_state import DEVICES_MAX, Disk, Guest
 
+_WITHOUT_DETAILS = (Phase.DEAD, Phase.SAVED, Phase.STARTING, Phase.SILENT)
+
 
 @dataclass(slots=True, eq=False)
 class _Simulated:
@@ -67,7 +69,7 @@ class _Simulated:
             reason=self.reason,
             migration_id=guest.migration.id if guest.migration else "",
         )
-        if self.phase in (Phase.DEAD, Phase.SAVED):
+        if self.phase in _WITHOUT_DETAILS:
             return found
         return replace(
             found,
@@ -149,7 +151,11 @@ class SimulatedDriver:
 
     def halt(self, guest_id: str) -> None:
         """Have a guest shut itself down."""
-        self._guests[guest_id].phase = Phase.HALTED
+        self.set_phase(guest_id, Phase.HALTED)
+
+    def set_phase(self, guest_id: str, phase: Phase) -> None:
+        """Have a guest enter a phase by itself."""
+        self._guests[guest_id].phase = phase
         self._change.set()
 
     def crash(self, guest_id: str) -> None:

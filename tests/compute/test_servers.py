@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from compute.service.sagas import attach, base
+from compute.service.sagas import base
 from tests.compute.nova import PATIENCE_S, Nova, nova
 
 
@@ -107,15 +107,6 @@ async def test_disks_and_interfaces_come_and_go(cloud: Nova) -> None:
         while len(await alice.get(ports)) != 1:
             await trio.sleep(0.02)
     assert await alice.get(volumes) == []
-
-
-@pytest.mark.parametrize(
-    ("phase", "is_released"),
-    [("running", True), ("halted", True), ("silent", False), ("starting", False)],
-)
-def test_a_report_without_details_does_not_release_a_device(phase: str, is_released: bool) -> None:
-    server = {"found": {"phase": phase, "devices": [], "halves": []}}
-    assert attach.has_released(server, "disk") == is_released
 
 
 async def until(is_so: Callable[[], bool]) -> None:

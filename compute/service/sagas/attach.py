@@ -16,6 +16,7 @@ from compute.driver.interface import Phase
 from compute.errors import NotFoundError
 from compute.facade import Compute
 from compute.model.rows import DiskRow, InterfaceRow, ServerRow
+from compute.protocol.desired_state import Power
 from compute.service import actions, hardware, quotas, servers, states
 from compute.service.sagas import devices, guests
 from compute.service.sagas.base import Job, ServerSaga
@@ -219,24 +220,19 @@ async def _set_state(job: Job, facts: Facts, state: str = OPEN) -> None:
 
 
 def _is_off(server: ServerRow) -> bool:
-    return server["found"].get("phase", Phase.DEAD) in (Phase.DEAD, Phase.HALTED)
-
-
-def has_released(server: ServerRow, device_id: str) -> bool:
-    """Return whether the host's last report shows that the guest no longer has a device."""
+    """Return whether the guest is off, and its host is not about to start it."""
     reported = server["found"]
-    if _is_off(server):
-        return True
-    if reported["phase"] in (Phase.SILENT, Phase.STARTING):  # such reports list no devices
+    is_wanted = server["is_defined"] and server["power"] != Power.OFF
+    if is_wanted and reported.get("starts", 0) < server["starts"]:
         return False
-    return device_id not in (*reported["devices"], *reported.get("halves", ()))
+    return reported.get("phase", Phase.DEAD) in (Phase.DEAD, Phase.HALTED)
 
 
 async def _plug(job: Job, facts: Facts) -> None:
     """Hot-plug a device and wait for the guest. A stopped guest gets it at its next start."""
 
     def is_attached(_tx: Transaction, server: ServerRow) -> bool:
-        return _is_off(server) or facts["id"] in server["found"]["devices"]
+        return _is_off(server) or facts["id"] in server["found"].get("devices", ())
 
     await _set_state(job, facts)
     await guests.wait(job, is_attached, f"The {facts['table']} was not attached", DEADLINE_S)
@@ -246,7 +242,9 @@ async def _plug(job: Job, facts: Facts) -> None:
 
 async def _unplug(job: Job, facts: Facts) -> None:
     def is_free(_tx: Transaction, server: ServerRow) -> bool:
-        return has_released(server, facts["id"])
+        present = {*server["found"].get("devices", ()), *server["found"].get("halves", ())}
+        # Every guest has a root disk, so an empty list means that its host could not inspect it.
+        return _is_off(server) or (bool(present) and facts["id"] not in present)
 
     await _set_state(job, facts, LEAVING)
     await guests.wait(job, is_free, f"The guest did not release the {facts['table']}", DEADLINE_S)
