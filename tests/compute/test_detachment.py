@@ -1,6 +1,6 @@
 """A volume stays attached until its host reports that the guest no longer has it."""
 
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -19,6 +19,11 @@ class Attachment:
     server_id: str
     volume_id: str
 
+    async def attach(self) -> None:
+        body = {"volumeAttachment": {"volumeId": self.volume_id}}
+        path = f"servers/{self.server_id}/os-volume_attachments"
+        await self.cloud.alice.do("POST", path, body, status=200)
+
     async def detach(self) -> None:
         path = f"servers/{self.server_id}/os-volume_attachments/{self.volume_id}"
         await self.cloud.alice.do("DELETE", path)
@@ -28,9 +33,10 @@ class Attachment:
             await wait_for_sagas(self.cloud.compute, self.server_id)
         return self.cloud.shelf.volumes[self.volume_id].volume.status
 
-    async def wait_for_server(self, condition: Callable[[dict], bool]) -> None:
+    async def wait_until_not_running(self) -> None:
+        path = f"servers/{self.server_id}"
         with trio.fail_after(PATIENCE_S):
-            while not condition(await self.cloud.admin.get(f"servers/{self.server_id}")):
+            while (await self.cloud.alice.get(path))["OS-EXT-STS:power_state"] == 1:
                 await trio.sleep(0.02)
 
 
@@ -41,8 +47,7 @@ async def attachment(tmp_path: Path) -> AsyncIterator[Attachment]:
         server_id = await cloud.alice.create(imageRef=cloud.shelf.new_image().id)
         await cloud.alice.becomes(server_id, "ACTIVE")
         attachment = Attachment(cloud, server_id, cloud.shelf.new_volume("alice"))
-        body = {"volumeAttachment": {"volumeId": attachment.volume_id}}
-        await cloud.alice.do("POST", f"servers/{server_id}/os-volume_attachments", body, 200)
+        await attachment.attach()
         assert await attachment.final_status() == "in-use"
         yield attachment
 
@@ -53,7 +58,7 @@ async def test_a_guest_whose_devices_are_unknown_keeps_its_volume_until_it_is_st
 ) -> None:
     cloud, server_id = attachment.cloud, attachment.server_id
     cloud.hosts["host1"].set_phase(server_id, phase)
-    await attachment.wait_for_server(lambda server: server["OS-EXT-STS:power_state"] != 1)
+    await attachment.wait_until_not_running()
     with monkeypatch.context() as patch:
         patch.setattr(attach, "DEADLINE_S", 0.1)
         await attachment.detach()
@@ -69,41 +74,51 @@ async def test_a_guest_whose_devices_are_unknown_keeps_its_volume_until_it_is_st
     assert await attachment.final_status() == "available"
 
 
-async def test_a_detachment_continues_when_a_silent_guest_responds(attachment: Attachment) -> None:
-    host, server_id = attachment.cloud.hosts["host1"], attachment.server_id
-    before = host.state_of(server_id).devices
-    host.set_phase(server_id, Phase.SILENT)
-    await attachment.wait_for_server(lambda server: server["OS-EXT-STS:power_state"] != 1)
-    await attachment.detach()
-    await trio.sleep(0.2)
-    host.set_phase(server_id, Phase.RUNNING)
-    assert await attachment.final_status() == "available"
-    assert len(before - host.state_of(server_id).devices) == 1
-
-
-async def test_a_start_that_overtakes_a_detachment_is_waited_for(
+async def test_an_attachment_to_a_silent_guest_is_rolled_back(
     attachment: Attachment, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cloud, server_id = attachment.cloud, attachment.server_id
-    host, is_starting = cloud.hosts["host1"], trio.Event()
+    cloud.hosts["host1"].set_phase(server_id, Phase.SILENT)
+    await attachment.wait_until_not_running()
+    monkeypatch.setattr(attach, "DEADLINE_S", 0.1)
+    second = Attachment(cloud, server_id, cloud.shelf.new_volume("alice"))
+    await second.attach()
+    assert await second.final_status() == "available"
+    listed = await cloud.alice.get(f"servers/{server_id}/os-volume_attachments")
+    assert [entry["volumeId"] for entry in listed] == [attachment.volume_id]
+
+
+@pytest.mark.parametrize("has_crashed", [False, True])
+async def test_a_start_that_overtakes_a_detachment_is_waited_for(
+    attachment: Attachment, monkeypatch: pytest.MonkeyPatch, has_crashed: bool
+) -> None:
+    cloud, server_id = attachment.cloud, attachment.server_id
+    host, is_starting, is_leaving = cloud.hosts["host1"], trio.Event(), trio.Event()
     before = host.state_of(server_id).devices
     start, set_state = host.start, attach._set_state
 
     async def start_slowly(*arguments) -> None:
         is_starting.set()
-        await trio.sleep(0.5)
+        await is_leaving.wait()
+        await trio.sleep(0.3)  # time for a detachment that does not wait to finish
         await start(*arguments)
 
     async def set_state_late(*arguments) -> None:
         await is_starting.wait()
         await set_state(*arguments)
+        is_leaving.set()
 
     monkeypatch.setattr(host, "start", start_slowly)
     monkeypatch.setattr(attach, "_set_state", set_state_late)
-    await cloud.alice.act(server_id, "os-stop")
-    await cloud.alice.becomes(server_id, "SHUTOFF")
-    await attachment.detach()
-    await cloud.alice.act(server_id, "os-start")
+    if has_crashed:
+        host.crash(server_id)
+        await attachment.wait_until_not_running()
+        await attachment.detach()
+    else:
+        await cloud.alice.act(server_id, "os-stop")
+        await cloud.alice.becomes(server_id, "SHUTOFF")
+        await attachment.detach()
+        await cloud.alice.act(server_id, "os-start")
     assert await attachment.final_status() == "available"
     guest = host.state_of(server_id)
     assert guest.phase is Phase.RUNNING

@@ -220,12 +220,11 @@ async def _set_state(job: Job, facts: Facts, state: str = OPEN) -> None:
 
 
 def _is_off(server: ServerRow) -> bool:
-    """Return whether the guest is off, and its host is not about to start it."""
-    reported = server["found"]
-    is_wanted = server["is_defined"] and server["power"] != Power.OFF
-    if is_wanted and reported.get("starts", 0) < server["starts"]:
-        return False
-    return reported.get("phase", Phase.DEAD) in (Phase.DEAD, Phase.HALTED)
+    """Return whether the guest is off, and its host is not about to start or restart it."""
+    phase = server["found"].get("phase", Phase.DEAD)
+    if server["is_defined"] and server["power"] != Power.OFF:
+        return bool(phase == Phase.HALTED and server["found"]["starts"] >= server["starts"])
+    return phase in (Phase.DEAD, Phase.HALTED)
 
 
 async def _plug(job: Job, facts: Facts) -> None:
@@ -240,15 +239,23 @@ async def _plug(job: Job, facts: Facts) -> None:
         await job.compute.clients.volumes.complete(facts["id"])
 
 
-async def _unplug(job: Job, facts: Facts) -> None:
+async def _unplug(job: Job, facts: Facts, *, was_attached: bool = True) -> None:
+    """Ask the guest to release a device, and wait until it has."""
+
     def is_free(_tx: Transaction, server: ServerRow) -> bool:
         present = {*server["found"].get("devices", ()), *server["found"].get("halves", ())}
-        # Every guest has a root disk, so an empty list means that its host could not inspect it.
-        return _is_off(server) or (bool(present) and facts["id"] not in present)
+        # Every guest has a root disk, so a report without devices says nothing about them.
+        is_unknown = was_attached and not present
+        return _is_off(server) or not (is_unknown or facts["id"] in present)
 
     await _set_state(job, facts, LEAVING)
     await guests.wait(job, is_free, f"The guest did not release the {facts['table']}", DEADLINE_S)
 
 
-PLUG = ServerSaga("plug", (Step("open", _open, undo=_close), Step("plug", _plug, undo=_unplug)))
+async def _undo_plug(job: Job, facts: Facts) -> None:
+    """Withdraw a device that was never confirmed. This must end even if the guest stays silent."""
+    await _unplug(job, facts, was_attached=False)
+
+
+PLUG = ServerSaga("plug", (Step("open", _open, undo=_close), Step("plug", _plug, undo=_undo_plug)))
 UNPLUG = ServerSaga("unplug", (Step("unplug", _unplug, undo=_set_state), Step("close", _close)))
