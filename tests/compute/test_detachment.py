@@ -7,7 +7,9 @@ from pathlib import Path
 import pytest
 import trio
 
+from atoll.sql.transaction import SYSTEM
 from compute.driver.interface import Phase
+from compute.service import servers
 from compute.service.sagas import attach
 from compute.service.sagas.base import wait_for_sagas
 from tests.compute.nova import PATIENCE_S, Nova, nova
@@ -123,3 +125,39 @@ async def test_a_start_that_overtakes_a_detachment_is_waited_for(
     guest = host.state_of(server_id)
     assert guest.phase is Phase.RUNNING
     assert len(before - guest.devices) == 1
+
+
+async def test_a_volume_that_keeps_its_guest_from_starting_can_be_detached(
+    attachment: Attachment,
+) -> None:
+    cloud, server_id = attachment.cloud, attachment.server_id
+    host = cloud.hosts["host1"]
+    await cloud.alice.act(server_id, "reboot", {"type": "HARD"})  # so that `uris_of` lists it
+    await cloud.alice.becomes(server_id, "ACTIVE")
+    await cloud.alice.act(server_id, "pause")  # a paused server does not go to ERROR
+    await cloud.alice.becomes(server_id, "PAUSED")
+    host.lost_disks.add(host.uris_of(server_id)[1])
+    host.crash(server_id)
+
+    def make_failure_old(tx) -> bool:
+        reported = servers.find(tx, server_id)["found"]
+        if "troubled_ms" in reported:
+            servers.change(tx, server_id, found=reported | {"troubled_ms": 0})
+        return "troubled_ms" in reported
+
+    with trio.fail_after(PATIENCE_S):
+        while not await cloud.compute.write(SYSTEM, make_failure_old):
+            await trio.sleep(0.02)
+    await attachment.detach()
+    assert await attachment.final_status() == "available"
+
+
+async def test_a_guest_that_cannot_start_accepts_a_volume(attachment: Attachment) -> None:
+    cloud, server_id = attachment.cloud, attachment.server_id
+    host = cloud.hosts["host1"]
+    host.lost_disks.add(host.uris_of(server_id)[0])
+    host.crash(server_id)
+    await attachment.wait_until_not_running()
+    second = Attachment(cloud, server_id, cloud.shelf.new_volume("alice"))
+    await second.attach()
+    assert await second.final_status() == "in-use"

@@ -214,24 +214,28 @@ async def _set_state(job: Job, facts: Facts, state: str = OPEN) -> None:
     def run(tx: Transaction, server: ServerRow) -> None:
         table = _TABLES[facts["table"]]
         tx.update(table, table.c.id == facts["id"], state=state)
-        servers.notify_host(tx, server)
+        guests.set_desired(tx, server)
 
     await job.write(run)
 
 
 def _is_off(server: ServerRow) -> bool:
+    return server["found"].get("phase", Phase.DEAD) in (Phase.DEAD, Phase.HALTED)
+
+
+def _stays_off(server: ServerRow) -> bool:
     """Return whether the guest is off, and its host is not about to start or restart it."""
-    phase = server["found"].get("phase", Phase.DEAD)
-    if server["is_defined"] and server["power"] != Power.OFF:
-        return bool(phase == Phase.HALTED and server["found"]["starts"] >= server["starts"])
-    return phase in (Phase.DEAD, Phase.HALTED)
+    if not server["is_defined"] or server["power"] == Power.OFF:
+        return _is_off(server)
+    reported = server["found"]
+    return bool(reported.get("phase") == Phase.HALTED and reported["starts"] >= server["starts"])
 
 
 async def _plug(job: Job, facts: Facts) -> None:
     """Hot-plug a device and wait for the guest. A stopped guest gets it at its next start."""
 
     def is_attached(_tx: Transaction, server: ServerRow) -> bool:
-        return _is_off(server) or facts["id"] in server["found"].get("devices", ())
+        return _is_off(server) or facts["id"] in server["found"]["devices"]
 
     await _set_state(job, facts)
     await guests.wait(job, is_attached, f"The {facts['table']} was not attached", DEADLINE_S)
@@ -239,22 +243,22 @@ async def _plug(job: Job, facts: Facts) -> None:
         await job.compute.clients.volumes.complete(facts["id"])
 
 
-async def _unplug(job: Job, facts: Facts, *, was_attached: bool = True) -> None:
+async def _unplug(job: Job, facts: Facts, *, is_undo: bool = False) -> None:
     """Ask the guest to release a device, and wait until it has."""
 
     def is_free(_tx: Transaction, server: ServerRow) -> bool:
         present = {*server["found"].get("devices", ()), *server["found"].get("halves", ())}
         # Every guest has a root disk, so a report without devices says nothing about them.
-        is_unknown = was_attached and not present
-        return _is_off(server) or not (is_unknown or facts["id"] in present)
+        is_unknown = not present and not is_undo
+        return _stays_off(server) or not (is_unknown or facts["id"] in present)
 
     await _set_state(job, facts, LEAVING)
     await guests.wait(job, is_free, f"The guest did not release the {facts['table']}", DEADLINE_S)
 
 
 async def _undo_plug(job: Job, facts: Facts) -> None:
-    """Withdraw a device that was never confirmed. This must end even if the guest stays silent."""
-    await _unplug(job, facts, was_attached=False)
+    """Withdraw a device that the user never saw attached, even if the guest stays silent."""
+    await _unplug(job, facts, is_undo=True)
 
 
 PLUG = ServerSaga("plug", (Step("open", _open, undo=_close), Step("plug", _plug, undo=_undo_plug)))

@@ -60,7 +60,7 @@ def is_as_desired(_tx: Transaction, server: ServerRow) -> bool:
     return not server["is_defined"] or server["found"].get("as_of") == server["revision"]
 
 
-def _set_desired(tx: Transaction, server: ServerRow, **desired: object) -> None:
+def set_desired(tx: Transaction, server: ServerRow, **desired: object) -> None:
     """Change a guest's desired state, and reset the timer of its host's earlier failures."""
     reported = {name: value for name, value in server["found"].items() if name != "troubled_ms"}
     servers.notify_host(tx, server, found=reported, **desired)
@@ -69,7 +69,7 @@ def _set_desired(tx: Transaction, server: ServerRow, **desired: object) -> None:
 async def halt(job: Job, facts: Facts) -> None:
     """Shut a guest down and wait for it. With the fact `is_abrupt`, power it off immediately."""
     grace_s = 0 if facts.get("is_abrupt") else power.grace_s(job.server)
-    await job.write(lambda tx, server: _set_desired(tx, server, power=Power.OFF, grace_s=grace_s))
+    await job.write(lambda tx, server: set_desired(tx, server, power=Power.OFF, grace_s=grace_s))
     await wait(job, is_as_desired, "The server did not stop", grace_s + DEADLINE_S)
 
 
@@ -82,7 +82,7 @@ async def define(job: Job, facts: Facts) -> None:
         if not server["is_defined"] or server["power"] != facts["power"]:
             hosts.remove_tombstone(tx, server["host"], job.id)
             desired = {"power": facts["power"], "starts": server["starts"] + 1, "grace_s": 0}
-            _set_desired(tx, server, is_defined=True, **desired)
+            set_desired(tx, server, is_defined=True, **desired)
 
     await job.write(run)
 
