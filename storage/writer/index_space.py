@@ -38,6 +38,7 @@ WASTE_BYTES_MIN: Final = 2 * 2**20
 BUSY_WASTE_BYTES_MIN: Final = 256 * 2**20
 """A busy index frees and reuses up to half of this between two checkpoints."""
 WARNING_RATIO: Final = 0.75
+_ERRORS: Final = (CompactionError, lmdb.Error, OSError, DiskError)
 log = get_logger()
 
 
@@ -72,7 +73,7 @@ class IndexSpace:
             each fit, and together fill it.
 
     Attributes:
-        error: why the last attempt failed; empty if it did not.
+        error: why the last attempt failed; empty if it succeeded or the disk filled up.
     """
 
     def __init__(
@@ -107,7 +108,7 @@ class IndexSpace:
             await rest(self._interval_s)
             try:
                 await self.run_once()
-            except (CompactionError, lmdb.Error, OSError, DiskError) as error:
+            except _ERRORS as error:
                 if str(error) != self.error:
                     log.warning("cannot shrink the index; will retry", reason=str(error))
                 self.error = str(error)
@@ -130,9 +131,14 @@ class IndexSpace:
                         stack.enter_context(lock_folder(self._turns, 0))
                 except TimeoutError:
                     return
-                await self._compact()
-                after_bytes = self._index.usage().file_bytes
-                log.info("index compacted", before_bytes=usage.file_bytes, after_bytes=after_bytes)
+                try:
+                    await self._compact()
+                except _ERRORS as error:
+                    if not self._space().is_full:
+                        raise
+                    # Health reports a full disk anyway, and `error` would outlast it.
+                    log.warning("index compaction postponed", reason=str(error))
+                    self._compact_after_s = trio.current_time() + RETRY_S
                 await self._delete_spare()
         elif action is Action.PUNCH:
             while await self._world.threads.run(self._index.punch_holes):
@@ -167,13 +173,15 @@ class IndexSpace:
 
     async def _compact(self) -> None:
         threads, began_s = self._world.threads, trio.current_time()
-        self._has_spare = True
+        self._has_spare, before_bytes = True, self._index.usage().file_bytes
         with closing(await threads.run(Compaction, self._world, self._index)) as compaction:
             while not await threads.run(compaction.step):
                 if self._space().is_full:
                     raise CompactionError("the disk has no space left for the copy")
             await threads.run(compaction.finish)
         self._compact_after_s = began_s + PAUSE_FACTOR * (trio.current_time() - began_s)
+        after_bytes = self._index.usage().file_bytes
+        log.info("index compacted", before_bytes=before_bytes, after_bytes=after_bytes)
 
     async def _delete_spare(self) -> None:
         if not self._has_spare:

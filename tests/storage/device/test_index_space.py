@@ -1,5 +1,6 @@
 """An index grows beyond its first map, and returns space while it is read and written."""
 
+import errno
 import random
 import shutil
 import subprocess
@@ -18,6 +19,7 @@ from storage.device.index_environment import IndexUsage, spare_folder
 from storage.device.lmdb_index import LmdbIndex
 from storage.device.space import DeviceSpace
 from storage.model.index import IndexFailedError, IndexFullError
+from storage.writer import index_space
 from storage.writer.index_space import Action, IndexSpace, choose_action
 
 MIB = 2**20
@@ -274,6 +276,50 @@ async def test_indexes_that_share_a_disk_take_turns(index, tmp_path):
     assert index.usage().file_bytes > MIB
     await space.run_once()
     assert index.usage().file_bytes < MIB
+
+
+@pytest.mark.parametrize("is_abrupt", [False, True])
+async def test_a_disk_that_fills_up_postpones_the_copy_without_an_error(
+    index, monkeypatch, is_abrupt
+):
+    fill(index)
+    delete(index, range(98))
+    free_bytes, step = 5000 * MIB, Compaction.step
+
+    def fill_disk(_compaction):
+        nonlocal free_bytes
+        free_bytes = 0
+        if is_abrupt:
+            raise OSError(errno.ENOSPC, "No space left on device")
+        return False
+
+    def measure_space(*_):
+        return DeviceSpace("", 10_000 * MIB, free_bytes, floor_bytes=MIB)
+
+    monkeypatch.setattr(index_space, "measure_space", measure_space)
+    monkeypatch.setattr(index_space, "RETRY_S", 0)
+    monkeypatch.setattr(Compaction, "step", fill_disk)
+    space = IndexSpace(WORLD, index, DeviceSettings(), lambda: True)
+    await space.run_once()
+    assert (free_bytes, space.error) == (0, "")
+    assert not spare_folder(index.folder).exists()
+
+    free_bytes = 5000 * MIB
+    monkeypatch.setattr(Compaction, "step", step)
+    await space.run_once()
+    assert index.usage().file_bytes < MIB
+    assert len(contents(index)) == 2
+
+
+async def test_a_copy_that_fails_on_a_disk_with_space_is_an_error(index, monkeypatch):
+    def fail(_compaction):
+        raise OSError(errno.EIO, "Input/output error")
+
+    fill(index)
+    delete(index)
+    monkeypatch.setattr(Compaction, "step", fail)
+    with pytest.raises(OSError, match="Input/output"):
+        await IndexSpace(WORLD, index, DeviceSettings(), lambda: True).run_once()
 
 
 async def test_the_space_of_deleted_entries_returns(index):
