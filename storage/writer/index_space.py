@@ -19,7 +19,7 @@ from atoll.config import DeviceSettings
 from atoll.log import get_logger
 from atoll.roles import RoleContext
 from atoll.ticking import rest
-from atoll.world import DiskError, World
+from atoll.world import DiskError, DiskFullError, World
 from atoll.world.file_lock import lock_folder
 from storage.device.index_compaction import Compaction, CompactionError, is_open
 from storage.device.index_environment import IndexUsage, delete_index, spare_folder
@@ -38,7 +38,6 @@ WASTE_BYTES_MIN: Final = 2 * 2**20
 BUSY_WASTE_BYTES_MIN: Final = 256 * 2**20
 """A busy index frees and reuses up to half of this between two checkpoints."""
 WARNING_RATIO: Final = 0.75
-_ERRORS: Final = (CompactionError, lmdb.Error, OSError, DiskError)
 log = get_logger()
 
 
@@ -108,7 +107,7 @@ class IndexSpace:
             await rest(self._interval_s)
             try:
                 await self.run_once()
-            except _ERRORS as error:
+            except (CompactionError, lmdb.Error, OSError, DiskError) as error:
                 if str(error) != self.error:
                     log.warning("cannot shrink the index; will retry", reason=str(error))
                 self.error = str(error)
@@ -133,8 +132,8 @@ class IndexSpace:
                     return
                 try:
                     await self._compact()
-                except _ERRORS as error:
-                    if not self._space().is_full:
+                except (lmdb.Error, OSError, DiskError) as error:  # LMDB may report EIO if full
+                    if not (isinstance(error, DiskFullError) or self._space().is_full):
                         raise
                     # Health reports a full disk anyway, and `error` would outlast it.
                     log.warning("index compaction postponed", reason=str(error))
@@ -177,7 +176,7 @@ class IndexSpace:
         with closing(await threads.run(Compaction, self._world, self._index)) as compaction:
             while not await threads.run(compaction.step):
                 if self._space().is_full:
-                    raise CompactionError("the disk has no space left for the copy")
+                    raise DiskFullError("write in", self._spare, "no space is left for the copy")
             await threads.run(compaction.finish)
         self._compact_after_s = began_s + PAUSE_FACTOR * (trio.current_time() - began_s)
         after_bytes = self._index.usage().file_bytes

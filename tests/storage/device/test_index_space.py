@@ -294,17 +294,20 @@ async def test_a_disk_that_fills_up_postpones_the_copy_without_an_error(
         return False
 
     def measure_space(*_):
-        return DeviceSpace("", 10_000 * MIB, free_bytes, floor_bytes=MIB)
+        nonlocal free_bytes
+        space = DeviceSpace("", 10_000 * MIB, free_bytes, floor_bytes=MIB)
+        free_bytes = 5000 * MIB  # deletions free space at once
+        return space
 
     monkeypatch.setattr(index_space, "measure_space", measure_space)
     monkeypatch.setattr(index_space, "RETRY_S", 0)
     monkeypatch.setattr(Compaction, "step", fill_disk)
     space = IndexSpace(WORLD, index, DeviceSettings(), lambda: True)
     await space.run_once()
-    assert (free_bytes, space.error) == (0, "")
+    assert index.usage().file_bytes > MIB
+    assert space.error == ""
     assert not spare_folder(index.folder).exists()
 
-    free_bytes = 5000 * MIB
     monkeypatch.setattr(Compaction, "step", step)
     await space.run_once()
     assert index.usage().file_bytes < MIB
