@@ -140,18 +140,22 @@ def test_so_do_those_of_a_browser(with_tls: ImageCloud) -> None:
     assert cloud.ask("GET", parts).json()["missing"] == []
 
 
+def count_sockets(pid: int) -> int:
+    return sum(path.is_socket() for path in Path(f"/proc/{pid}/fd").iterdir())
+
+
 def test_the_process_that_terminates_tls_keeps_nothing(with_tls: ImageCloud) -> None:
     cloud, image = with_tls, with_tls.create()
     with begin_upload(cloud, image):
         cloud.kill("tls")
         wait_for(lambda: cloud.show(image)["status"] == "queued")
-    descriptors = Path(f"/proc/{cloud.pid('tls')}/fd")
-    before = len(list(descriptors.iterdir()))
+    pid = cloud.pid("tls")
+    before = count_sockets(pid)  # not all descriptors: it opens its metrics after its listener
     for _ in range(3):
         connect(cloud).close()
         socket.create_connection(("127.0.0.1", urlsplit(cloud.api).port)).close()
         assert cloud.ask("PUT", "/v2/images/none/file", data=DISK).status_code == 404
-    wait_for(lambda: len(list(descriptors.iterdir())) <= before)
+    wait_for(lambda: count_sockets(pid) <= before)
 
 
 def test_a_client_that_leaves_and_a_worker_that_dies(cloud: ImageCloud) -> None:
