@@ -72,7 +72,7 @@ class IndexSpace:
             each fit, and together fill it.
 
     Attributes:
-        error: why the last attempt failed; empty if it succeeded or the disk filled up.
+        error: why the last attempt failed; a compaction gets a second attempt after an I/O error.
     """
 
     def __init__(
@@ -93,6 +93,7 @@ class IndexSpace:
         self._has_spare = True  # a crash may have left one
         self._commits = index.commits()
         self._compact_after_s = 0.0
+        self._is_postponed = False
         self._interval_s = INTERVAL_S
         self.error = ""
         self._raise_limit()
@@ -132,18 +133,22 @@ class IndexSpace:
                     return
                 try:
                     await self._compact()
-                except (lmdb.Error, OSError, DiskError) as error:  # LMDB may report EIO if full
-                    if not (isinstance(error, DiskFullError) or self._space().is_full):
+                except (lmdb.Error, OSError, DiskError) as error:
+                    if self._is_postponed:
                         raise
-                    # Health reports a full disk anyway, and `error` would outlast it.
+                    # Most likely the disk filled up, though LMDB may report EIO. Health reports
+                    # a full disk anyway, and `error` would outlast it.
                     log.warning("index compaction postponed", reason=str(error))
                     self._compact_after_s = trio.current_time() + RETRY_S
+                    self._is_postponed = True
+                    await self._delete_spare()
+                    return
                 await self._delete_spare()
         elif action is Action.PUNCH:
             while await self._world.threads.run(self._index.punch_holes):
                 pass
         if may_compact:
-            self.error = ""
+            self.error, self._is_postponed = "", False
 
     def report(self, context: RoleContext) -> dict[str, object]:
         """Set the gauges of the index, and return its part of `atoll status`."""

@@ -6,11 +6,14 @@ import shutil
 import subprocess
 import sys
 from contextlib import closing, contextmanager
+from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
+import trio
 
 from atoll.config import DeviceSettings
-from atoll.world import DiskError, real_world
+from atoll.world import DiskError, DiskFullError, real_world
 from atoll.world.file_lock import lock_folder
 from storage.device import index_compaction, index_environment, lmdb_index
 from storage.device.folder import FIRST_MAP_BYTES_MAX
@@ -280,17 +283,15 @@ async def test_indexes_that_share_a_disk_take_turns(index, tmp_path):
 
 @pytest.mark.parametrize("is_abrupt", [False, True])
 async def test_a_disk_that_fills_up_postpones_the_copy_without_an_error(
-    index, monkeypatch, is_abrupt
+    index, monkeypatch, mock_clock, is_abrupt
 ):
-    fill(index)
-    delete(index, range(98))
-    free_bytes, step = 5000 * MIB, Compaction.step
+    free_bytes = 5000 * MIB
 
     def fill_disk(_compaction):
         nonlocal free_bytes
-        free_bytes = 0
         if is_abrupt:
             raise OSError(errno.ENOSPC, "No space left on device")
+        free_bytes = 0
         return False
 
     def measure_space(*_):
@@ -300,29 +301,47 @@ async def test_a_disk_that_fills_up_postpones_the_copy_without_an_error(
         return space
 
     monkeypatch.setattr(index_space, "measure_space", measure_space)
-    monkeypatch.setattr(index_space, "RETRY_S", 0)
-    monkeypatch.setattr(Compaction, "step", fill_disk)
     space = IndexSpace(WORLD, index, DeviceSettings(), lambda: True)
-    await space.run_once()
-    assert index.usage().file_bytes > MIB
-    assert space.error == ""
-    assert not spare_folder(index.folder).exists()
+    for _ in range(2):
+        fill(index)
+        delete(index, range(98))
+        with monkeypatch.context() as patch:
+            patch.setattr(Compaction, "step", fill_disk)
+            await space.run_once()
+        assert not spare_folder(index.folder).exists()
 
-    monkeypatch.setattr(Compaction, "step", step)
-    await space.run_once()
-    assert index.usage().file_bytes < MIB
-    assert len(contents(index)) == 2
+        mock_clock.jump(index_space.RETRY_S - 1)
+        await space.run_once()
+        assert index.usage().file_bytes > MIB
+        mock_clock.jump(1)
+        await space.run_once()
+        assert index.usage().file_bytes < MIB
+        assert len(contents(index)) == 2
 
 
-async def test_a_copy_that_fails_on_a_disk_with_space_is_an_error(index, monkeypatch):
-    def fail(_compaction):
-        raise OSError(errno.EIO, "Input/output error")
-
+@pytest.mark.parametrize(
+    ("error", "attempts"),
+    [
+        (OSError(errno.EIO, "Input/output error"), 2),
+        (DiskFullError("create", Path("spare"), "no inode is left"), 2),
+        (CompactionError("the copy differs"), 1),
+    ],
+)
+async def test_a_lasting_failure_of_the_copy_is_an_error(
+    index, monkeypatch, mock_clock, error, attempts
+):
     fill(index)
     delete(index)
-    monkeypatch.setattr(Compaction, "step", fail)
-    with pytest.raises(OSError, match="Input/output"):
-        await IndexSpace(WORLD, index, DeviceSettings(), lambda: True).run_once()
+    step = Mock(side_effect=error)
+    monkeypatch.setattr(Compaction, "step", step)
+    space = IndexSpace(WORLD, index, DeviceSettings(), lambda: True)
+    mock_clock.autojump_threshold = 0.002
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(space.run)
+        while not space.error and step.call_count <= attempts:
+            await trio.sleep(index_space.INTERVAL_S)
+        nursery.cancel_scope.cancel()
+    assert (space.error, step.call_count) == (str(error), attempts)
 
 
 async def test_the_space_of_deleted_entries_returns(index):
