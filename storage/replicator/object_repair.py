@@ -120,12 +120,15 @@ class ObjectRepair:
         until: bytes,
         report: ObjectReport,
     ) -> Iterator[Span]:
-        """Group the ranges that have the same voters."""
+        """Group the ranges that have the same voters, in any order."""
         alike: dict[tuple[tuple[int, ...], bool], list[int]] = {}
         of_ranges = self._placement.voters_of_objects(policy)
         arrivals = self._placement.arrivals_of_objects(policy)
         for number in ranges:
-            key = of_range(of_ranges, number), self._local.number in of_range(arrivals, number)
+            key = (
+                tuple(sorted(of_range(of_ranges, number))),
+                self._local.number in of_range(arrivals, number),
+            )
             alike.setdefault(key, []).append(number)
         for (voters, is_arriving), numbers in alike.items():
             others = [

@@ -204,6 +204,26 @@ async def test_only_what_differs_is_looked_at() -> None:
         assert report.names_scanned <= 20
 
 
+async def test_ranges_with_the_same_voters_in_any_order_are_copied_together(monkeypatch) -> None:
+    async with memory_store(devices=3, replicas=3) as env:
+        await env.store.create_container("AUTH_a", "c", {})
+        env.devices[2].replica.failed = "away"
+        for number in range(30):
+            await put(env, str(number), SMALL)
+        env.devices[2].replica.failed = None
+        assert len(set(env.placement.voters_of_objects(0))) > 1
+        requests, read = [], LocalReplica.read
+
+        async def count_read(replica, request, *arguments):
+            requests.append(request)
+            return await read(replica, request, *arguments)
+
+        monkeypatch.setattr(LocalReplica, "read", count_read)
+        pass_time(env, 60)
+        assert (await replicator_of(env, 2).run_once()).records_pulled == 30
+        assert requests.count(reads.STRETCH) == 1
+
+
 async def test_what_is_young_is_left_alone() -> None:
     async with memory_store(devices=3, replicas=3) as env:
         await env.store.create_container("AUTH_a", "c", {})
