@@ -15,6 +15,11 @@ from tests.soak.growth import TOLERANCES, WINDOWS, find_growth
 from tests.soak.logs import check_line
 from tests.soak.sites import Primary
 
+DATA_MOVING_EVENTS = {"add_node", "add_disk", "replace_disk", "fill_disk"}
+"""These take most of a run. The other events leave the shared CPU freer, so latency is up to
+five times lower then, and some orders of the events would look like growth."""
+_ONLY_PLOTTED = "disks", "health", "requests"
+
 
 class Monitor:
     """The record of a run. Times are seconds since its start.
@@ -28,7 +33,7 @@ class Monitor:
     """
 
     def __init__(self) -> None:
-        self.series = {kind: defaultdict(list) for kind in (*TOLERANCES, "disks", "health")}
+        self.series = {kind: defaultdict(list) for kind in (*TOLERANCES, *_ONLY_PLOTTED)}
         self.phases: list[tuple[float, str]] = []
         self.logged: Counter[str] = Counter()
         self.is_steady = False
@@ -61,7 +66,10 @@ class Monitor:
     def timed(self, name: str, action: Callable, *arguments: object) -> None:
         start_s = self.now_s()
         action(*arguments)
-        self.record("latency", name, 1000 * (self.now_s() - start_s))
+        latency_ms = 1000 * (self.now_s() - start_s)
+        self.record("requests", name, latency_ms)
+        if self.phases[-1][1] in DATA_MOVING_EVENTS:
+            self.record("latency", name, latency_ms)
 
     def measure_disks(self, cluster: Primary) -> None:
         for device, (used, capacity) in cluster.usage().items():

@@ -12,7 +12,7 @@ PANELS = {
     "descriptors": "open descriptors",
     "disks": "% full",
     "space": "% full, between events",
-    "latency": "latency, ms",
+    "requests": "latency, ms",
 }
 _PER_PROCESS = ("memory", "descriptors")
 
@@ -38,5 +38,5 @@ def draw(monitor: Monitor, title: str, path: Path) -> None:
     starts, names = zip(*((at_s / 60, name) for at_s, name in monitor.phases), strict=True)
     panels["health"].secondary_xaxis("top").set_ticks(starts, names, rotation=90, fontsize=7)
     panels["health"].set_yticks((0, 1, 3), ("OK", "WARNING", "CRITICAL"))
-    panels["latency"].set(yscale="log", xlabel="minutes")
+    panels["requests"].set(yscale="log", xlabel="minutes")
     figure.savefig(path)

@@ -55,6 +55,37 @@ def test_no_false_alarm(kind, value_at):
     assert first_alarm_s(kind, value_at) is None
 
 
+def time_requests(events):
+    """Time a request every five seconds, for ten minutes of each event with its latency in ms."""
+    from tests.soak.monitor import Monitor  # needs psutil, which only the long tests install
+
+    monitor, now_s = Monitor(), 0.0
+    monitor.now_s = lambda: now_s
+
+    def request(latency_ms):
+        nonlocal now_s
+        now_s += latency_ms / 1000
+
+    for event, latency_ms in events:
+        with monitor.phase(event):
+            for _ in range(120):
+                monitor.timed("PUT", request, latency_ms)
+                now_s += 5
+
+
+@pytest.mark.long
+def test_latency_is_compared_only_under_similar_load():
+    events = "add_node", "kill_node", "replace_disk", "fill_disk", "add_disk"
+    time_requests(zip(events, (70, 25, 50, 56, 62), strict=True))
+
+
+@pytest.mark.long
+def test_growing_latency_fails_the_run():
+    events = "add_node", "kill_node", "replace_disk", "fill_disk", "add_disk", "fill_disk"
+    with pytest.raises(Violation, match="latency of PUT kept growing"):
+        time_requests(zip(events, (30, 25, 60, 90, 120, 150), strict=True))
+
+
 def contradictions(state, verdict, reasons):
     listed = [{"check": check, "message": message} for check, message in reasons.items()]
     return health.contradictions(state, {"verdict": verdict, "reasons": listed})
