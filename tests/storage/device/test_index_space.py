@@ -5,6 +5,7 @@ import random
 import shutil
 import subprocess
 import sys
+import time
 from contextlib import closing, contextmanager
 from pathlib import Path
 from unittest.mock import Mock
@@ -302,7 +303,7 @@ async def test_a_disk_that_fills_up_postpones_the_copy_without_an_error(
 
     monkeypatch.setattr(index_space, "measure_space", measure_space)
     space = IndexSpace(WORLD, index, DeviceSettings(), lambda: True)
-    for _ in range(2):
+    for _ in range(2):  # after a success, the next failure is a first one again
         fill(index)
         delete(index, range(98))
         with monkeypatch.context() as patch:
@@ -336,9 +337,10 @@ async def test_a_lasting_failure_of_the_copy_is_an_error(
     monkeypatch.setattr(Compaction, "step", step)
     space = IndexSpace(WORLD, index, DeviceSettings(), lambda: True)
     mock_clock.autojump_threshold = 0.002
+    deadline_s = time.monotonic() + 30  # trio's clock also jumps while a thread works
     async with trio.open_nursery() as nursery:
         nursery.start_soon(space.run)
-        while not space.error and step.call_count <= attempts:
+        while not space.error and step.call_count <= attempts and time.monotonic() < deadline_s:
             await trio.sleep(index_space.INTERVAL_S)
         nursery.cancel_scope.cancel()
     assert (space.error, step.call_count) == (str(error), attempts)
