@@ -71,12 +71,15 @@ def time_requests(events):
             for _ in range(120):
                 monitor.timed("PUT", request, latency_ms)
                 now_s += 5
+    return monitor.series
 
 
 @pytest.mark.long
 def test_latency_is_compared_only_under_similar_load():
     events = "add_node", "kill_node", "replace_disk", "fill_disk", "add_disk"
-    time_requests(zip(events, (70, 25, 50, 56, 62), strict=True))
+    series = time_requests(zip(events, (70, 25, 50, 56, 62), strict=True))
+    assert {round(value) for _, value in series["latency"]["PUT"]} == {70, 50, 56, 62}
+    assert {round(value) for _, value in series["requests"]["PUT"]} == {70, 25, 50, 56, 62}
 
 
 @pytest.mark.long
