@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 from collections.abc import Awaitable, Callable, Iterator, Mapping
-from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
 
@@ -19,7 +18,7 @@ from atoll.node_tls import keep_renewed
 from atoll.roles import RoleContext
 from atoll.status import MEASURES
 from atoll.ticking import rest
-from atoll.together import cancel_when
+from atoll.together import cancel_when, together
 from atoll.world.direct import DirectDisk
 from storage.administration.settings import follow_settings
 from storage.auditor.dates import AuditAges
@@ -95,6 +94,8 @@ SWEEP_INTERVAL_S = 10.0
 SYNCHRONIZE_INTERVAL_S = 5.0
 MOVE_INTERVAL_S = 1.0
 REMEMBER_INTERVAL_S = 5.0
+ROUND_GRACE_S = 5.0
+"""How long a round may continue with outdated rings."""
 Work = Callable[[], Awaitable[None]]
 log = get_logger()
 
@@ -492,12 +493,12 @@ class Keeper:
 
     async def write_inventories(self) -> None:
         """The inventory worker: write the lists of objects that buckets ask for."""
-        inventories = InventoryWorker(self._world, self._node.store)
+        inventories = InventoryWorker(self._world, self._node.store, self._node.epochs.request)
 
         async def once() -> None:
             self._count("inventories_written", (await inventories.run_once()).written)
 
-        await self._every(self._s3_settings.inventory_interval_s, once)
+        await self._every(self._s3_settings.inventory_interval_s, once, is_long=True)
 
     async def replicate(self) -> None:
         """The replicator: fetch what this node's devices lack, hand on what is not theirs."""
@@ -562,13 +563,28 @@ class Keeper:
         Args:
             interval_s: the pause between two rounds.
             once: runs one round.
-            is_long: the round itself registers its requests with the epochs; otherwise a change of
-                the rings would have to wait for the whole round.
+            is_long: the round itself registers its requests with the epochs. Otherwise it is one
+                request, which new rings interrupt, so the next round must be able to continue it.
         """
         set_round_interval(interval_s)
         while True:
-            with isolate(WHOLE_DUTY), nullcontext() if is_long else self._node.epochs.request():
-                await once()
+            with isolate(WHOLE_DUTY):
+                await (once() if is_long else self._run_as_request(once))
             unpaid, self._unpaid = self._unpaid, 0
             await self._budget.spend(0, unpaid)
             await rest(interval_s)
+
+    async def _run_as_request(self, once: Work) -> None:
+        """Run a round; cancel it soon after the rings change, because their next step waits."""
+        changed = self._node.follower.changed
+
+        async def interrupt(scope: trio.CancelScope) -> None:
+            await changed.wait()
+            await trio.sleep(ROUND_GRACE_S)
+            scope.cancel()
+
+        with self._node.epochs.request():
+            async with together() as nursery:
+                nursery.start_soon(interrupt, nursery.cancel_scope)
+                await once()
+                nursery.cancel_scope.cancel()

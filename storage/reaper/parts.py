@@ -86,10 +86,13 @@ class PartSweeper:
         if container is None:
             return 0
         self._container = None  # if this one fails, the next call continues with another
-        with isolate(f"container {container.account}/{container.name}"):
-            return await self._sweep(container)
-        self._has_failed = True
-        return 0
+        removed = None
+        try:
+            with isolate(f"container {container.account}/{container.name}"):
+                removed = await self._sweep(container)
+        finally:
+            self._has_failed |= removed is None  # also on cancel, or an idle device would be done
+        return removed or 0
 
     async def _sweep(self, container: ContainerRecord) -> int:
         if container.name.startswith(TIERS):

@@ -8,8 +8,8 @@ again, and data files without a manifest are left behind.
 from __future__ import annotations
 
 import json
-from collections.abc import AsyncGenerator
-from contextlib import aclosing
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
+from contextlib import AbstractContextManager, aclosing, asynccontextmanager, nullcontext, suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from hashlib import md5
@@ -19,6 +19,7 @@ from atoll.log import get_logger
 from atoll.world import World, wall_s
 from storage.duties.failures import isolate
 from storage.model.container import ContainerRecord
+from storage.model.errors import ContainerMissingError
 from storage.model.reserved import SYSTEM_ACCOUNT
 from storage.model.version_rows import VersionQuery
 from storage.proxy.content.access import AccountAccess
@@ -32,7 +33,7 @@ from storage.s3.configured_buckets import configured_buckets
 from storage.s3.errors import S3Error
 from storage.s3.inventory.configuration import INVENTORY, Inventory, parse_all
 from storage.s3.inventory.files import InventoryFile, check_format, new_file, schema_of
-from storage.s3.inventory.rows import NOT_LISTED, row_of
+from storage.s3.inventory.rows import NOT_LISTED, Value, row_of
 from storage.s3.listed_references import ListedReferences
 from storage.s3.policy import ARN_PREFIX, Caller, Question, Verdict
 
@@ -65,9 +66,17 @@ class InventoryWorker:
     Args:
         world: provides clock and random numbers.
         engine: the store.
+        request: registers work with the epoch of the rings. Each page and file is registered by
+            itself, because an inventory can take hours.
     """
 
-    def __init__(self, world: World, engine: Engine) -> None:
+    def __init__(
+        self,
+        world: World,
+        engine: Engine,
+        request: Callable[[], AbstractContextManager[None]] = nullcontext,
+    ) -> None:
+        self._request = request
         self._world = world
         self._engine = engine
         self._configurations = Configurations(engine)
@@ -76,14 +85,30 @@ class InventoryWorker:
         """Write the inventories that are due. On cancel: the others are written later."""
         report = InventoryReport()
         now_s = int(wall_s(self._world.clock))
-        async with aclosing(configured_buckets(self._engine, INVENTORY)) as buckets:
-            async for bucket in buckets:
-                with isolate(f"bucket {bucket.name}"):
+        with self._request():
+            buckets = [bucket async for bucket in configured_buckets(self._engine, INVENTORY)]
+        for listed in buckets:
+            with isolate(f"bucket {listed.name}"), suppress(ContainerMissingError):
+                async with self._using(listed) as bucket:
                     known = await self._configurations.get(bucket, INVENTORY, parse_all) or {}
-                    for inventory, _ in known.values():
-                        with isolate(f"inventory {inventory.id} of bucket {bucket.name}"):
-                            await self._write_if_due(bucket, inventory, now_s, report)
+                for inventory, _ in known.values():
+                    item = f"inventory {inventory.id} of bucket {bucket.name}"
+                    with isolate(item), suppress(ContainerMissingError):
+                        await self._write_if_due(bucket, inventory, now_s, report)
         return report
+
+    @asynccontextmanager
+    async def _using(self, bucket: ContainerRecord) -> AsyncIterator[ContainerRecord]:
+        """Register a request, and read the bucket again: it may have moved since the last one.
+
+        Raises:
+            ContainerMissingError: the bucket was deleted.
+        """
+        with self._request():
+            current = await self._engine.container(bucket.account, bucket.name)
+            if current is None or current.id != bucket.id:
+                raise ContainerMissingError(bucket.name)
+            yield current
 
     async def _write_if_due(
         self, bucket: ContainerRecord, inventory: Inventory, now_s: int, report: InventoryReport
@@ -99,15 +124,16 @@ class InventoryWorker:
 
     async def _write(self, bucket: ContainerRecord, inventory: Inventory, now_s: int) -> bool:
         """Write an inventory; return whether its target accepts it."""
-        target = await self._engine.container(bucket.account, inventory.target)
         place = f"{bucket.name}/{inventory.id}"
         if inventory.target_prefix:
             place = f"{inventory.target_prefix}/{place}"
-        try:
-            check_format(inventory)
-            is_possible = target is not None and await self._may_write(bucket, target, f"{place}/")
-        except S3Error:
-            is_possible = False  # the package was installed when the inventory was configured
+        with self._request():
+            target = await self._engine.container(bucket.account, inventory.target)
+            try:
+                check_format(inventory)
+                is_possible = target and await self._may_write(bucket, target, f"{place}/")
+            except S3Error:
+                is_possible = False  # the package was installed when the inventory was configured
         if target is None or not is_possible:
             log.warning("inventory refused", bucket=bucket.name, inventory=inventory.id)
             return False
@@ -153,47 +179,60 @@ class InventoryWorker:
     ) -> AsyncGenerator[InventoryFile, None]:
         """Yield complete files. If there are no rows, yield none."""
         file, rows = new_file(inventory), 0
-        needs_record = not NOT_LISTED.isdisjoint(inventory.fields)
-        query = VersionQuery(limit=PAGE, prefix=inventory.prefix)
-        while True:
-            page = await self._engine.list_versions(bucket, query)
-            access = AccountAccess(self._engine, bucket)
-            await ListedReferences(self._engine).resolve(bucket, page, access)
-            for entry in page:
-                is_current = entry.is_latest and not entry.is_delete_marker
-                if not (is_current or inventory.all_versions):
-                    continue
-                system: dict[str, str] = {}
-                if needs_record:
-                    found = await self._engine.object(bucket, entry.name, entry.version)
-                    system = {} if found is None else found.system
-                file.add(row_of(inventory, bucket.name, entry, system))
+        query: VersionQuery | None = VersionQuery(limit=PAGE, prefix=inventory.prefix)
+        while query is not None:
+            async with self._using(bucket) as current:
+                page, query = await self._read_rows(current, inventory, query)
+            for row in page:
+                file.add(row)
                 rows += 1
                 if rows == ROWS_A_FILE_MAX:
                     yield file
                     file, rows = new_file(inventory), 0
-            if len(page) < PAGE:
-                break
-            query = query._replace(key_marker=page[-1].name, version_marker=page[-1].version)
         if rows:
             yield file
 
-    async def _put(self, container: ContainerRecord, name: str, data: bytes, kind: str) -> None:
+    async def _read_rows(
+        self, bucket: ContainerRecord, inventory: Inventory, query: VersionQuery
+    ) -> tuple[list[list[Value]], VersionQuery | None]:
+        """Return the rows of a page, and the query for the next one; None at the bucket's end."""
+        page = await self._engine.list_versions(bucket, query)
+        access = AccountAccess(self._engine, bucket)
+        await ListedReferences(self._engine).resolve(bucket, page, access)
+        needs_record = not NOT_LISTED.isdisjoint(inventory.fields)
+        rows = []
+        for entry in page:
+            is_current = entry.is_latest and not entry.is_delete_marker
+            if not (is_current or inventory.all_versions):
+                continue
+            system: dict[str, str] = {}
+            if needs_record:
+                found = await self._engine.object(bucket, entry.name, entry.version)
+                system = {} if found is None else found.system
+            rows.append(row_of(inventory, bucket.name, entry, system))
+        if len(page) < PAGE:
+            return rows, None
+        return rows, query._replace(key_marker=page[-1].name, version_marker=page[-1].version)
+
+    async def _put(self, target: ContainerRecord, name: str, data: bytes, kind: str) -> None:
         attributes = Attributes(kind, {}, {})
-        await self._engine.put_object(
-            container, name, attributes, BytesBody(data), size_bytes=len(data)
-        )
+        async with self._using(target) as current:
+            await self._engine.put_object(
+                current, name, attributes, BytesBody(data), size_bytes=len(data)
+            )
 
     async def _last(self, mark: str) -> str:
         """Return the period in which an inventory was last written."""
-        container = await self._engine.container(SYSTEM_ACCOUNT, _PROGRESS)
-        record = None if container is None else await self._engine.object(container, mark)
+        with self._request():
+            container = await self._engine.container(SYSTEM_ACCOUNT, _PROGRESS)
+            record = None if container is None else await self._engine.object(container, mark)
         return "" if record is None else record.system.get("period", "")
 
     async def _keep(self, mark: str, period: str) -> None:
-        container = await ensure_container(self._engine, SYSTEM_ACCOUNT, _PROGRESS)
         attributes = Attributes("", {}, {"period": period})
-        await self._engine.put_object(container, mark, attributes, BytesBody(b""), size_bytes=0)
+        with self._request():
+            container = await ensure_container(self._engine, SYSTEM_ACCOUNT, _PROGRESS)
+            await self._engine.put_object(container, mark, attributes, BytesBody(), size_bytes=0)
 
 
 def _period(inventory: Inventory, now_s: int) -> str:

@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator
 from unittest.mock import AsyncMock
 
 import pytest
+import trio
 
 from storage.device.transaction import PARTS_GRACE_S
 from storage.model.listing import Query
@@ -190,3 +191,25 @@ async def test_the_parts_on_an_idle_device_are_not_swept_again(env: Env, monkeyp
         await complete(env, key)
         swept = [await reads_parts_after(ages * AGE_S) for ages in (0, 2, 2, 10, 2)]
         assert swept == [True, True, False, True, False]
+
+
+async def test_an_interrupted_sweep_is_repeated_on_an_idle_device(env: Env, monkeypatch) -> None:
+    await complete(env)
+    indexes = {number: device.index for number, device in env.memory.devices.items()}
+    sweeper = PartSweeper(env.memory.world, env.store, env.placement, indexes, AGE_S, 100 * AGE_S)
+    interruptions = 0
+
+    async def interrupt(*_):
+        nonlocal interruptions
+        interruptions += 1
+        scope.cancel()
+        await trio.sleep_forever()
+
+    monkeypatch.setattr(sweeper._parts, "next_upload", interrupt)
+    for _ in range(4):
+        later(env, 2 * AGE_S)
+        interruptions = 0
+        for _ in range(4 * len(indexes) + 8):
+            with trio.CancelScope() as scope:
+                await sweeper.run_once()
+        assert interruptions

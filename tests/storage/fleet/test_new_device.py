@@ -7,6 +7,7 @@ from storage.fleet import devices
 from storage.fleet.reweighting import Reweighting
 from storage.node.running import Running
 from storage.placement.weights import Weight
+from storage.processes import keeper
 from storage.reaper import due
 from storage.replicator.replicator import Replicator
 from storage.simulation import machine
@@ -108,5 +109,38 @@ def test_a_change_does_not_wait_for_a_whole_round_of_the_expirer(monkeypatch):
         await trio.sleep(3)
         await add_heavy_device(scene)
         await scene.until(lambda: 0 not in epochs(), 3)
+
+    play(Shape(3, 1, 3, 1), story)
+
+
+@pytest.mark.parametrize(
+    ("duty", "work"),
+    [
+        ("messenger", "ExistingObjects.run_once"),
+        ("messenger", "send_existing"),
+        ("reaper", "reap"),
+        ("sweeper", "PartSweeper.run_once"),
+    ],
+)
+def test_a_change_interrupts_a_long_round(monkeypatch, duty, work):
+    rounds = []
+
+    async def work_endlessly(*_):
+        rounds.append(trio.current_time())
+        await trio.sleep_forever()
+
+    monkeypatch.setattr(machine, "DUTIES", (duty,))
+    monkeypatch.setattr(f"{keeper.__name__}.{work}", work_endlessly)
+
+    async def story(scene):
+        def epochs():
+            return {status.get("rings") for status in scene.worker.machine.statuses().values()}
+
+        await trio.sleep(60)
+        assert max(rounds) < trio.current_time() - 50  # nothing else interrupts them
+        rounds.clear()
+        await add_heavy_device(scene)
+        await scene.until(lambda: 0 not in epochs(), 8)
+        await scene.until(lambda: len(rounds) >= len(scene.cluster.machines), 90)
 
     play(Shape(3, 1, 3, 1), story)

@@ -12,6 +12,7 @@ import pytest
 from pyarrow import parquet
 
 from storage.model.link import OBJECT_MANIFEST
+from storage.placement.epochs import Epochs
 from storage.proxy.engine import Attributes, BytesBody
 from storage.s3.inventory import files
 from storage.s3.inventory import parquet as parquet_module
@@ -195,6 +196,42 @@ async def test_rows_have_the_class_and_the_size_of_the_data(s3: S3, tester: Clie
     await worker_of(s3).run_once()
     _, *rows = await read_rows(tester)
     assert rows == [["photos", "part", "3", "GLACIER"], ["photos", "whole", "3", "STANDARD"]]
+
+
+async def test_a_ring_change_does_not_wait_for_a_whole_inventory(s3, tester, monkeypatch) -> None:
+    monkeypatch.setattr(worker_module, "ROWS_A_FILE_MAX", 2)
+    monkeypatch.setattr(worker_module, "PAGE", 2)
+    await put(tester, wanted())
+    for key in "abcde":
+        await tester.call("PutObject", Bucket="photos", Key=key)
+    store, epochs, lags = s3.memory.store, Epochs(), []
+
+    async def change_rings(method, *arguments, **options):
+        epochs.enter(epochs.current + 1, 0)
+        lags.append(epochs.current - epochs.oldest)
+        return await method(*arguments, **options)
+
+    with monkeypatch.context() as patch:
+        for name in ("list_versions", "put_object"):
+            patch.setattr(store, name, partial(change_rings, getattr(store, name)))
+        await InventoryWorker(s3.memory.world, store, epochs.request).run_once()
+    assert lags == [1] * 9  # three pages, three files, the manifest, its checksum and the period
+    assert [row[1] for row in (await read_rows(tester))[1:]] == list("abcde")
+
+
+@pytest.mark.parametrize("name", ["photos", "lists"])
+async def test_an_inventory_ends_if_a_bucket_is_replaced(s3, tester, monkeypatch, name) -> None:
+    await put(tester, wanted())
+    worker = worker_of(s3)
+
+    async def replace_bucket(*_):
+        await tester.call("DeleteBucket", Bucket=name)
+        await tester.call("CreateBucket", Bucket=name)
+        return True
+
+    monkeypatch.setattr(worker, "_may_write", replace_bucket)
+    assert (await worker.run_once()).written == 0
+    assert not await names(tester, "")
 
 
 async def test_each_period_has_one(s3: S3, tester: Client) -> None:
