@@ -366,8 +366,9 @@ class Keeper:
         async def once() -> None:
             is_complete = False
             while not is_complete:
+                changed = self._node.follower.changed
                 with self._node.epochs.request():
-                    report = await lifecycle.run_once()
+                    report = await lifecycle.run_once(is_interrupted=changed.is_set)
                 self._count("lifecycle_expired", report.expired)
                 self._count("lifecycle_removed", report.removed)
                 self._count("lifecycle_aborted", report.aborted)
@@ -400,19 +401,20 @@ class Keeper:
 
     async def deliver_events(self) -> None:
         """The messenger: report events in buckets to their targets."""
-        settings = self._s3_settings
+        settings, request = self._s3_settings, self._node.epochs.request
         self._delivery = Delivery(
             self._world,
             {number: device.replica for number, device in self._node.devices.items()},
             (
                 Notifier(self._world, self._node.store, settings).route,
-                Feed(self._node.store).route,
+                Feed(self._node.store, request).route,
                 self._synchronizer.route,
             ),
             self._count,
             age_s_max=settings.notification_age_s_max,
             backlog_max=settings.notification_backlog_max,
             lasting=[self._rules.replicator.route],
+            request=request,
         )
         await self._delivery.run(settings.notification_interval_s)
 
@@ -566,10 +568,14 @@ class Keeper:
             is_long: the round itself registers its requests with the epochs. Otherwise it is one
                 request, which new rings interrupt, so the next round must be able to continue it.
         """
+
+        async def attempt() -> None:
+            with isolate(WHOLE_DUTY):  # an interrupted round neither fails nor succeeds
+                await once()
+
         set_round_interval(interval_s)
         while True:
-            with isolate(WHOLE_DUTY):
-                await (once() if is_long else self._run_as_request(once))
+            await (attempt() if is_long else self._run_as_request(attempt))
             unpaid, self._unpaid = self._unpaid, 0
             await self._budget.spend(0, unpaid)
             await rest(interval_s)

@@ -86,13 +86,15 @@ class PartSweeper:
         if container is None:
             return 0
         self._container = None  # if this one fails, the next call continues with another
-        removed = None
         try:
             with isolate(f"container {container.account}/{container.name}"):
-                removed = await self._sweep(container)
-        finally:
-            self._has_failed |= removed is None  # also on cancel, or an idle device would be done
-        return removed or 0
+                return await self._sweep(container)
+        except BaseException:  # a cancellation, possibly in a group
+            # The marker has passed the interrupted item, so even an idle device is swept again.
+            self._container, self._has_failed = container, True
+            raise
+        self._has_failed = True
+        return 0
 
     async def _sweep(self, container: ContainerRecord) -> int:
         if container.name.startswith(TIERS):

@@ -27,7 +27,14 @@ class RuleDuty:
 
     def __init__(self, node: Node, settings: S3Settings, count: Callable[[str, int], None]) -> None:
         targets = StoredTargets(node.store, node.secret)
-        self.replicator = Replicator(node.store.world, node.store, settings, count, stored=targets)
+        self.replicator = Replicator(
+            node.store.world,
+            node.store,
+            settings,
+            count,
+            stored=targets,
+            request=node.epochs.request,
+        )
         self._node = node
         self._interval_s = min(settings.replication_interval_s, INTERVAL_S_MAX)
         self._deferred = DeferredChanges(node.store, node.epochs.request)

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections import OrderedDict, deque
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 from itertools import islice
 
@@ -62,6 +63,8 @@ class Delivery:
         age_s_max: older events are given up.
         backlog_max: limit for the errands that wait in a lane; beyond it the oldest are given up.
         lasting: further routers, which get every event, however long they fail.
+        request: registers work with the epoch of the rings. A running errand registers its writes
+            itself, so that a ring change does not wait for a slow destination.
     """
 
     def __init__(
@@ -74,11 +77,13 @@ class Delivery:
         age_s_max: float,
         backlog_max: int,
         lasting: Sequence[Router] = (),
+        request: Callable[[], AbstractContextManager[None]] = nullcontext,
     ) -> None:
         self._clock = world.clock
         self._replicas = replicas
         self._routers = (*routers, *lasting)
         self._lasting = lasting
+        self._request = request
         self._count = count
         self._age_ms_max = age_s_max * 1000
         self._backlog_max = backlog_max
@@ -178,8 +183,9 @@ class Delivery:
         is_new = held is None
         errands: list[Errand] = []
         if held is None:
-            for route in routers:
-                errands += await route(event)
+            with self._request():
+                for route in routers:
+                    errands += await route(event)
             held = self._held[key] = _Held(errands_left=len(errands))
         held.entries.append((device, owed.number))
         held.container_numbers[device] = owed.container_number
@@ -234,7 +240,7 @@ class Delivery:
         if task.errand.defer is None:
             await self._give_up(track, task)
             return True
-        with isolate(f"the backlog of {task.errand.lane}") as attempt:
+        with isolate(f"the backlog of {task.errand.lane}") as attempt, self._request():
             await task.errand.defer()
             if track.remove(task, trio.current_time()):
                 self._count("events_deferred", 1)
@@ -247,7 +253,7 @@ class Delivery:
         self._count("events_dropped", 1)
         log.error("event dropped", lane=errand.lane, bucket=event.container, object=event.name)
         if errand.give_up is not None:
-            with isolate(f"object {_path(event)} for {errand.lane}"):
+            with isolate(f"object {_path(event)} for {errand.lane}"), self._request():
                 await errand.give_up()
         self._finish(event)
 

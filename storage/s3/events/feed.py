@@ -8,8 +8,8 @@ Watchers list the recent ones. So a watch sees all nodes, and a bucket without o
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
-from contextlib import suppress
+from collections.abc import Callable, Mapping
+from contextlib import AbstractContextManager, nullcontext, suppress
 from functools import partial
 from typing import Final
 
@@ -33,10 +33,17 @@ _EVENT: Final = "event"
 
 
 class Feed:
-    """The writing side of the feed."""
+    """The writing side of the feed.
 
-    def __init__(self, engine: Engine) -> None:
+    Args:
+        request: registers an errand's write with the epoch of the rings.
+    """
+
+    def __init__(
+        self, engine: Engine, request: Callable[[], AbstractContextManager[None]] = nullcontext
+    ) -> None:
         self._engine = engine
+        self._request = request
 
     async def renew(self, bucket: ContainerRecord) -> None:
         """Have a bucket's events in the feed for at least half of `LEASE_S`."""
@@ -59,7 +66,6 @@ class Feed:
             await self._engine.update_container(bucket.account, bucket.name, {WATCHED: value})
 
     async def _append(self, event: Event, _holders: Mapping[int, int]) -> None:
-        container = await ensure_container(self._engine, SYSTEM_ACCOUNT, EVENT_FEED)
         now_s = wall_s(self._engine.world.clock)
         system = {
             _EVENT: encode_event(event),
@@ -67,7 +73,9 @@ class Feed:
         }
         name = f"{_position(event.account, now_s)}/{event.id.hex()}"
         attributes = Attributes("", {}, system)
-        await self._engine.put_object(container, name, attributes, BytesBody(), size_bytes=0)
+        with self._request():
+            container = await ensure_container(self._engine, SYSTEM_ACCOUNT, EVENT_FEED)
+            await self._engine.put_object(container, name, attributes, BytesBody(), size_bytes=0)
 
 
 class FeedReader:

@@ -8,6 +8,7 @@ kept. The engine enforces object lock, so locked versions are kept, too.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import aclosing, suppress
 from dataclasses import dataclass
 from typing import NamedTuple
@@ -104,13 +105,22 @@ class Lifecycle:
         self._day_s = day_s
         self._configurations = Configurations(engine)
 
-    async def run_once(self, versions_max: int = VERSIONS_A_ROUND_MAX) -> LifecycleReport:
+    async def run_once(
+        self,
+        versions_max: int = VERSIONS_A_ROUND_MAX,
+        is_interrupted: Callable[[], bool] = lambda: False,
+    ) -> LifecycleReport:
         """Continue the pass for some versions. On cancel: the rest is done later.
 
         Args:
             versions_max: after so many versions the run ends, once the current name is finished.
+            is_interrupted: ends the run earlier in the same way, so that its progress is stored.
         """
         report = LifecycleReport()
+
+        def must_stop() -> bool:
+            return report.versions >= versions_max or is_interrupted()
+
         progress = await self._progress()
         async with aclosing(
             configured_buckets(self._engine, LIFECYCLE, progress.bucket)
@@ -120,7 +130,7 @@ class Lifecycle:
                 calendar = Calendar(wall_s(self._clock), self._day_s)
                 stopped = None
                 with isolate(f"bucket {bucket.name}"):
-                    stopped = await self._walk(bucket, start, calendar, report, versions_max)
+                    stopped = await self._walk(bucket, start, calendar, report, must_stop)
                 if stopped is not None:
                     await self._keep(Progress(bucket.name, stopped))
                     return report
@@ -135,7 +145,7 @@ class Lifecycle:
         start: str,
         calendar: Calendar,
         report: LifecycleReport,
-        versions_max: int,
+        must_stop: Callable[[], bool],
     ) -> str | None:
         """Apply a bucket's rules to the names after a given one.
 
@@ -151,7 +161,7 @@ class Lifecycle:
         walk = walk_versions(self._engine, bucket, start, needs_sizes=needs_sizes)
         async with aclosing(walk) as versions:
             async for entry, version in versions:
-                if report.versions >= versions_max and entry.name != name:
+                if entry.name != name and must_stop():
                     return name
                 name = entry.name
                 report.versions += 1

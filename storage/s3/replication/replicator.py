@@ -10,7 +10,7 @@ sends nothing twice, and later changes find the right version.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
-from contextlib import suppress
+from contextlib import AbstractContextManager, nullcontext, suppress
 from functools import partial
 from typing import NamedTuple
 from zlib import crc32
@@ -84,6 +84,7 @@ class Replicator:
         count: called with the name of an outcome and how often it occurred.
         limits: limits for parts at the other stores.
         stored: further destinations, which may change at any time.
+        request: registers the write of an outcome with the epoch of the rings.
     """
 
     def __init__(
@@ -94,6 +95,7 @@ class Replicator:
         count: Callable[[str, int], None],
         limits: PartLimits = DEFAULT_LIMITS,
         stored: StoredTargets | None = None,
+        request: Callable[[], AbstractContextManager[None]] = nullcontext,
     ) -> None:
         self._clock = world.clock
         self._engine = engine
@@ -104,6 +106,7 @@ class Replicator:
         self._new_sender = partial(Sender, world, limits=limits)
         self._deferred = DeferredChanges(engine)
         self._stored = stored
+        self._request = request
         self._stored_urls: dict[str, str] = {}
         for arn, url in settings.replication_targets.items():
             self._add_target(arn, url)
@@ -359,7 +362,8 @@ class Replicator:
             return Attributes(record.content_type, record.metadata, noted(record.system))
 
         try:
-            return (await self._engine.amend_object(bucket, name, change, version)).system
+            with self._request():
+                return (await self._engine.amend_object(bucket, name, change, version)).system
         except ObjectMissingError:
             return {}  # deleted meanwhile, so there is nothing to record
 

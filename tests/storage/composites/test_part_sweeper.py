@@ -193,23 +193,24 @@ async def test_the_parts_on_an_idle_device_are_not_swept_again(env: Env, monkeyp
         assert swept == [True, True, False, True, False]
 
 
-async def test_an_interrupted_sweep_is_repeated_on_an_idle_device(env: Env, monkeypatch) -> None:
-    await complete(env)
+async def test_an_interrupted_sweep_continues_and_is_repeated(env: Env, monkeypatch) -> None:
+    for key in "ab":
+        await complete(env, key)
     indexes = {number: device.index for number, device in env.memory.devices.items()}
     sweeper = PartSweeper(env.memory.world, env.store, env.placement, indexes, AGE_S, 100 * AGE_S)
-    interruptions = 0
+    keys = []
 
-    async def interrupt(*_):
-        nonlocal interruptions
-        interruptions += 1
-        scope.cancel()
-        await trio.sleep_forever()
+    async def interrupt(_account, _bucket, key, _upload_id):
+        keys.append(key)
+        async with trio.open_nursery() as nursery:  # it raises the cancellation in a group
+            nursery.start_soon(trio.sleep_forever)
+            scope.cancel()
 
-    monkeypatch.setattr(sweeper._parts, "next_upload", interrupt)
-    for _ in range(4):
+    monkeypatch.setattr(sweeper._reclaimer, "reclaim", interrupt)
+    for _ in range(4):  # the device is idle in the later ones
         later(env, 2 * AGE_S)
-        interruptions = 0
+        keys.clear()
         for _ in range(4 * len(indexes) + 8):
             with trio.CancelScope() as scope:
                 await sweeper.run_once()
-        assert interruptions
+        assert set(keys) == {"a", "b"}

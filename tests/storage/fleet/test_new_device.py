@@ -10,6 +10,8 @@ from storage.placement.weights import Weight
 from storage.processes import keeper
 from storage.reaper import due
 from storage.replicator.replicator import Replicator
+from storage.s3.inventory.worker import InventoryReport, InventoryWorker
+from storage.s3.lifecycle.worker import Lifecycle, LifecycleReport
 from storage.simulation import machine
 from storage.simulation.cluster import Shape
 from storage.simulation.faults import DATA
@@ -36,6 +38,10 @@ async def add_heavy_device(scene):
     number = await scene.call(add)
     await scene.until(lambda: number in worker.node.follower.rings.devices)
     return number
+
+
+def oldest_epochs(scene):
+    return {status.get("rings") for status in scene.worker.machine.statuses().values()}
 
 
 async def lower_weight(scene, number):
@@ -102,13 +108,10 @@ def test_a_change_does_not_wait_for_a_whole_round_of_the_expirer(monkeypatch):
             await store.delete_object(container, name)
 
     async def story(scene):
-        def epochs():
-            return {status.get("rings") for status in scene.worker.machine.statuses().values()}
-
         await scene.call(delete_all)
         await trio.sleep(3)
         await add_heavy_device(scene)
-        await scene.until(lambda: 0 not in epochs(), 3)
+        await scene.until(lambda: 0 not in oldest_epochs(scene), 3)
 
     play(Shape(3, 1, 3, 1), story)
 
@@ -133,14 +136,49 @@ def test_a_change_interrupts_a_long_round(monkeypatch, duty, work):
     monkeypatch.setattr(f"{keeper.__name__}.{work}", work_endlessly)
 
     async def story(scene):
-        def epochs():
-            return {status.get("rings") for status in scene.worker.machine.statuses().values()}
-
         await trio.sleep(60)
         assert max(rounds) < trio.current_time() - 50  # nothing else interrupts them
         rounds.clear()
         await add_heavy_device(scene)
-        await scene.until(lambda: 0 not in epochs(), 8)
+        await scene.until(lambda: 0 not in oldest_epochs(scene), 8)
         await scene.until(lambda: len(rounds) >= len(scene.cluster.machines), 90)
+
+    play(Shape(3, 1, 3, 1), story)
+
+
+def test_a_change_ends_a_batch_of_the_lifecycle_worker(monkeypatch):
+    async def work_until(_, is_interrupted):
+        while not is_interrupted():
+            await trio.sleep(0.5)
+        return LifecycleReport()
+
+    monkeypatch.setattr(machine, "DUTIES", ("lifecycle",))
+    monkeypatch.setattr(Lifecycle, "run_once", work_until)
+
+    async def story(scene):
+        await add_heavy_device(scene)
+        await scene.until(lambda: 0 not in oldest_epochs(scene), 3)
+
+    play(Shape(3, 1, 3, 1), story)
+
+
+def test_a_change_waits_only_for_a_page_of_an_inventory(monkeypatch):
+    page_is_read = trio.Event()
+
+    async def write_endlessly(self):
+        with self._request():
+            await page_is_read.wait()
+        await trio.sleep(1000)
+        return InventoryReport()
+
+    monkeypatch.setattr(machine, "DUTIES", ("inventory",))
+    monkeypatch.setattr(InventoryWorker, "run_once", write_endlessly)
+
+    async def story(scene):
+        await add_heavy_device(scene)
+        await trio.sleep(20)
+        assert 0 in oldest_epochs(scene)
+        page_is_read.set()
+        await scene.until(lambda: 0 not in oldest_epochs(scene), 3)
 
     play(Shape(3, 1, 3, 1), story)

@@ -145,6 +145,14 @@ async def test_a_walk_goes_on_where_the_last_one_ended(
     assert (await worker.run_once()).is_complete
 
 
+async def test_an_interrupted_run_stores_its_progress(s3: S3, tester: Client) -> None:
+    await make_bucket(tester, *"abcde")
+    await set_rules(tester, rule(Expiration={"Days": 1}))
+    first = await worker_of(s3).run_once(is_interrupted=iter([False, False, True]).__next__)
+    second = await worker_of(s3).run_once()
+    assert [(one.versions, one.is_complete) for one in (first, second)] == [(2, False), (3, True)]
+
+
 async def test_a_bucket_that_is_gone_ends_no_walk(
     s3: S3, tester: Client, worker: Lifecycle
 ) -> None:
