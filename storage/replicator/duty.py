@@ -122,10 +122,11 @@ class ReplicationDuty:
                     else:
                         self.complete.pop(number, None)
             interval_s = self._settings.replication_interval_s
-            if is_waiting or self._node.follower.rings.file.stage is not Stage.REST:
+            # The other stages wait only for newcomers, and filling those can take days.
+            if is_waiting or self._node.follower.rings.file.stage is Stage.EMPTYING:
                 interval_s = min(FILL_INTERVAL_S, interval_s)
             if not self._are_newcomers_complete():
-                interval_s = self._node.follower.shorten(interval_s)
+                interval_s = self._node.follower.shorten(min(FILL_INTERVAL_S, interval_s))
             with trio.move_on_after(interval_s):
                 await changed.wait()
 

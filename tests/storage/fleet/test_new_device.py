@@ -1,5 +1,7 @@
 """What the keepers do while a new device is being filled."""
 
+from collections import Counter
+
 import pytest
 import trio
 
@@ -12,6 +14,7 @@ from storage.reaper import due
 from storage.replicator.replicator import Replicator
 from storage.s3.inventory.worker import InventoryReport, InventoryWorker
 from storage.s3.lifecycle.worker import Lifecycle, LifecycleReport
+from storage.settings import StorageSettings
 from storage.simulation import machine
 from storage.simulation.cluster import Shape
 from storage.simulation.faults import DATA
@@ -93,6 +96,28 @@ def test_a_new_device_stops_copying_the_share_of_a_superseded_change(monkeypatch
         await scene.until(lambda: epochs, 20)
         await lower_weight(scene, number)
         await scene.until(lambda: scene.rings.file.epoch in epochs, 5)
+
+    play(Shape(3, 1, 3, 1), story)
+
+
+def test_other_devices_are_compared_at_the_usual_interval_meanwhile(monkeypatch):
+    monkeypatch.setattr(machine, "DUTIES", ("replicator",))
+    run_once, passes = Replicator.run_once, Counter()
+
+    async def fill_endlessly(self):
+        if self._local.number in self._placement.joining:
+            await trio.sleep_forever()
+        passes[self._local.number] += 1
+        return await run_once(self)
+
+    monkeypatch.setattr(Replicator, "run_once", fill_endlessly)
+
+    async def story(scene):
+        await add_heavy_device(scene)
+        await trio.sleep(10)
+        passes.clear()
+        await trio.sleep(3 * scene.worker.machine.config[StorageSettings].replication_interval_s)
+        assert 2 <= max(passes.values()) <= 3
 
     play(Shape(3, 1, 3, 1), story)
 
