@@ -235,7 +235,7 @@ class Keeper:
         if self._healer.state is not None:
             rings["repair"] = self._healer.state.facts()
         if self._replication is not None:
-            rings["complete"] = self._replication.complete
+            rings["complete"] = self._replication.report_complete()
         if self._reconstruction is not None:
             rings["swept"] = self._reconstruction.swept
         if self._mover.waiting:

@@ -91,6 +91,11 @@ class ReplicationDuty:
             for number, device in node.devices.items()
         }
 
+    def report_complete(self) -> dict[int, int]:
+        """Return `complete` without the devices that have failed since their last pass."""
+        working = {n for n, device in self._node.devices.items() if device.replica.failed is None}
+        return {number: epoch for number, epoch in self.complete.items() if number in working}
+
     async def run(self) -> None:
         """Replicate and repair for ever."""
         set_round_interval(self._settings.replication_interval_s)
@@ -118,7 +123,8 @@ class ReplicationDuty:
                 for number, device in self._node.devices.items():
                     if device.replica.failed is None:
                         with isolate(f"device {number}"):
-                            is_waiting |= not await self._replicate(number, device)
+                            await self._replicate(number, device)
+                        is_waiting |= not device.replica.is_filled
                     else:
                         self.complete.pop(number, None)
             interval_s = self._settings.replication_interval_s
@@ -135,8 +141,8 @@ class ReplicationDuty:
         newcomers = node.placement.joining.intersection(node.devices)
         return all(self.complete.get(number) == node.epochs.current for number in newcomers)
 
-    async def _replicate(self, number: int, device: LocalDevice) -> bool:
-        """Bring one device up to date; return whether it has its vote."""
+    async def _replicate(self, number: int, device: LocalDevice) -> None:
+        """Bring one device up to date, and give it its vote once it is complete."""
         replicator, epoch = self._replicators[number], self._node.epochs.current
         rings = self._node.follower.rings
         stage = rings.file.stage
@@ -146,7 +152,7 @@ class ReplicationDuty:
             replicator.expect_all()
             self._epochs[number] = epoch
         if (pulled := await self._pull(number)) is None:
-            return device.replica.is_filled
+            return
         is_new = device.replica.is_filled and stage is Stage.FILLING  # checked again in PROVING
         is_complete = replicator.is_filled_by(pulled, but_for_young=is_new)
         if stage is Stage.PROVING and (pulled.silent | pulled.unfilled) - rings.out:
@@ -162,13 +168,9 @@ class ReplicationDuty:
         if stage is Stage.REST and device.replica.is_filled:
             self._count("collections_forgotten", await self._forgetting[number].run_once())
         self._report(number, pulled, returned)
-        if device.replica.is_filled:
-            return True
-        if not is_complete:
-            return False
-        await self._world.threads.run(device.folder.set_filled)
-        log.info("device filled", device=number)
-        return True
+        if is_complete and not device.replica.is_filled:
+            await self._world.threads.run(device.folder.set_filled)
+            log.info("device filled", device=number)
 
     async def _pull(self, number: int) -> ReplicationReport | None:
         """Run a pass; return None if new rings end it, because the former share may not fit."""

@@ -1,6 +1,8 @@
 """What the keepers do while a new device is being filled."""
 
 from collections import Counter
+from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 import trio
@@ -8,9 +10,11 @@ import trio
 from storage.fleet import devices
 from storage.fleet.reweighting import Reweighting
 from storage.node.running import Running
+from storage.placement.rings_file import Stage
 from storage.placement.weights import Weight
 from storage.processes import keeper
 from storage.reaper import due
+from storage.replicator.duty import ReplicationDuty
 from storage.replicator.replicator import Replicator
 from storage.s3.inventory.worker import InventoryReport, InventoryWorker
 from storage.s3.lifecycle.worker import Lifecycle, LifecycleReport
@@ -100,7 +104,7 @@ def test_a_new_device_stops_copying_the_share_of_a_superseded_change(monkeypatch
     play(Shape(3, 1, 3, 1), story)
 
 
-def test_other_devices_are_compared_at_the_usual_interval_meanwhile(monkeypatch):
+def test_other_nodes_are_compared_at_the_usual_interval_meanwhile(monkeypatch):
     monkeypatch.setattr(machine, "DUTIES", ("replicator",))
     run_once, passes = Replicator.run_once, Counter()
 
@@ -114,12 +118,41 @@ def test_other_devices_are_compared_at_the_usual_interval_meanwhile(monkeypatch)
 
     async def story(scene):
         await add_heavy_device(scene)
+        scene.worker.machine.plan()
         await trio.sleep(10)
         passes.clear()
         await trio.sleep(3 * scene.worker.machine.config[StorageSettings].replication_interval_s)
         assert 2 <= max(passes.values()) <= 3
 
     play(Shape(3, 1, 3, 1), story)
+
+
+def test_no_step_waits_for_the_usual_interval_of_the_replicator(monkeypatch):
+    monkeypatch.setattr(machine, "DUTIES", ("replicator",))
+    start = ReplicationDuty.__init__
+
+    def start_with_long_interval(self, world, node, settings, *rest):
+        start(self, world, node, replace(settings, replication_interval_s=3600.0), *rest)
+
+    monkeypatch.setattr(ReplicationDuty, "__init__", start_with_long_interval)
+
+    async def story(scene):
+        number = await add_heavy_device(scene)
+        scene.worker.machine.plan()
+        await scene.until(lambda: scene.rings.file.stage is Stage.REST)
+        assert number in scene.rings.intended
+        await scene.check()
+
+    play(Shape(3, 1, 3, 1), story)
+
+
+def test_a_failed_device_is_not_reported_as_complete():
+    def device(failed):
+        return SimpleNamespace(replica=SimpleNamespace(failed=failed))
+
+    node = SimpleNamespace(devices={0: device(None), 1: device("I/O error")})
+    duty = SimpleNamespace(_node=node, complete={0: 7, 1: 7})
+    assert ReplicationDuty.report_complete(duty) == {0: 7}
 
 
 def test_a_change_does_not_wait_for_a_whole_round_of_the_expirer(monkeypatch):
