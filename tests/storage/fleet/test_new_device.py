@@ -134,11 +134,23 @@ def test_no_step_waits_for_the_usual_interval_of_the_replicator(monkeypatch):
     def start_with_long_interval(self, world, node, settings, *rest):
         start(self, world, node, replace(settings, replication_interval_s=3600.0), *rest)
 
+    async def count_passes(self, run_once=Replicator.run_once):
+        passes[self._local.number] += 1
+        return await run_once(self)
+
+    passes = Counter()
     monkeypatch.setattr(ReplicationDuty, "__init__", start_with_long_interval)
+    monkeypatch.setattr(Replicator, "run_once", count_passes)
 
     async def story(scene):
         number = await add_heavy_device(scene)
         scene.worker.machine.plan()
+        with monkeypatch.context() as patch:  # a device may need several passes to become empty
+            patch.setattr("storage.node.change._find_unreturned", lambda *_: "a device has data")
+            await scene.until(lambda: scene.rings.file.stage is Stage.EMPTYING)
+            passes.clear()
+            await trio.sleep(10)
+            assert min(passes[one] for one in scene.rings.devices) >= 3
         await scene.until(lambda: scene.rings.file.stage is Stage.REST)
         assert number in scene.rings.intended
         await scene.check()
