@@ -303,7 +303,7 @@ async def test_a_disk_that_fills_up_postpones_the_copy_without_an_error(
 
     monkeypatch.setattr(index_space, "measure_space", measure_space)
     space = IndexSpace(WORLD, index, DeviceSettings(), lambda: True)
-    for _ in range(2):  # after a success, the next failure is a first one again
+    for _ in range(2):  # a success resets the retry, so the second failure is postponed too
         fill(index)
         delete(index, range(98))
         with monkeypatch.context() as patch:
