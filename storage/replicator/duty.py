@@ -116,7 +116,7 @@ class ReplicationDuty:
                 await rest(self._settings.keeper_interval_s)
 
     async def _replicate_devices(self) -> None:
-        """Compare devices with their peers; without a pause while a device waits for its vote."""
+        """Compare devices with their peers, more often while one is being filled or emptied."""
         while True:
             is_waiting, changed = False, self._node.follower.changed
             with self._duty.round():
@@ -128,7 +128,8 @@ class ReplicationDuty:
                     else:
                         self.complete.pop(number, None)
             interval_s = self._settings.replication_interval_s
-            # The other stages wait only for newcomers, and filling those can take days.
+            # EMPTYING waits for every device. Earlier stages, which can take days, wait only for
+            # newcomers.
             if is_waiting or self._node.follower.rings.file.stage is Stage.EMPTYING:
                 interval_s = min(FILL_INTERVAL_S, interval_s)
             if not self._are_newcomers_complete():

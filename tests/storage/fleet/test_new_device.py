@@ -2,13 +2,14 @@
 
 from collections import Counter
 from dataclasses import replace
-from types import SimpleNamespace
+from functools import partial
 
 import pytest
 import trio
 
 from storage.fleet import devices
 from storage.fleet.reweighting import Reweighting
+from storage.model.errors import UnavailableError
 from storage.node.running import Running
 from storage.placement.rings_file import Stage
 from storage.placement.weights import Weight
@@ -127,44 +128,82 @@ def test_other_nodes_are_compared_at_the_usual_interval_meanwhile(monkeypatch):
     play(Shape(3, 1, 3, 1), story)
 
 
-def test_no_step_waits_for_the_usual_interval_of_the_replicator(monkeypatch):
-    monkeypatch.setattr(machine, "DUTIES", ("replicator",))
-    start = ReplicationDuty.__init__
+@pytest.fixture
+def duties(monkeypatch):
+    """Run replicators with an interval of an hour; return their duties by device number."""
+    start, started = ReplicationDuty.__init__, {}
 
     def start_with_long_interval(self, world, node, settings, *rest):
         start(self, world, node, replace(settings, replication_interval_s=3600.0), *rest)
+        started.update(dict.fromkeys(node.devices, self))
+
+    monkeypatch.setattr(machine, "DUTIES", ("replicator",))
+    monkeypatch.setattr(ReplicationDuty, "__init__", start_with_long_interval)
+    return started
+
+
+@pytest.mark.usefixtures("duties")
+def test_no_step_waits_for_the_usual_interval_of_the_replicator(monkeypatch):
+    passes, failed_epochs = Counter(), set()
 
     async def count_passes(self, run_once=Replicator.run_once):
         passes[self._local.number] += 1
+        epoch = self._epochs.current
+        if self._local.number in self._placement.joining and epoch not in failed_epochs:
+            failed_epochs.add(epoch)  # new rings start a pass anyway, so require a second one
+            raise UnavailableError("no quorum")
         return await run_once(self)
 
-    passes = Counter()
-    monkeypatch.setattr(ReplicationDuty, "__init__", start_with_long_interval)
     monkeypatch.setattr(Replicator, "run_once", count_passes)
 
     async def story(scene):
         number = await add_heavy_device(scene)
         scene.worker.machine.plan()
-        with monkeypatch.context() as patch:  # a device may need several passes to become empty
+        with monkeypatch.context() as patch:  # stay in EMPTYING, as if it took several passes
             patch.setattr("storage.node.change._find_unreturned", lambda *_: "a device has data")
             await scene.until(lambda: scene.rings.file.stage is Stage.EMPTYING)
             passes.clear()
             await trio.sleep(10)
             assert min(passes[one] for one in scene.rings.devices) >= 3
         await scene.until(lambda: scene.rings.file.stage is Stage.REST)
+        assert failed_epochs
         assert number in scene.rings.intended
         await scene.check()
 
     play(Shape(3, 1, 3, 1), story)
 
 
-def test_a_failed_device_is_not_reported_as_complete():
-    def device(failed):
-        return SimpleNamespace(replica=SimpleNamespace(failed=failed))
+@pytest.mark.usefixtures("duties")
+def test_the_failed_pass_of_an_unfilled_device_is_soon_repeated(monkeypatch):
+    emptied = []
 
-    node = SimpleNamespace(devices={0: device(None), 1: device("I/O error")})
-    duty = SimpleNamespace(_node=node, complete={0: 7, 1: 7})
-    assert ReplicationDuty.report_complete(duty) == {0: 7}
+    async def fail_once(self, number, device, replicate=ReplicationDuty._replicate):
+        if emptied:
+            return await replicate(self, number, device)
+        emptied.append(device)
+        device.folder._update(partial(replace, is_filled=False))
+        device.replica.is_filled = False
+        raise UnavailableError("no quorum")
+
+    monkeypatch.setattr(ReplicationDuty, "_replicate", fail_once)
+
+    async def story(scene):
+        await scene.until(lambda: emptied and emptied[0].folder.is_filled(), 60)
+
+    play(Shape(3, 1, 3, 1), story)
+
+
+def test_a_failed_device_is_not_reported_as_complete(duties):
+    async def story(scene):
+        def complete():
+            statuses = scene.cluster.machines[0].statuses().values()
+            return {number for status in statuses for number in status.get("complete", ())}
+
+        await scene.until(lambda: complete() == {0, 1})
+        duties[1]._node.devices[1].replica.failed = "I/O error"
+        assert complete() == {0}
+
+    play(Shape(3, 2, 3, 1), story)
 
 
 def test_a_change_does_not_wait_for_a_whole_round_of_the_expirer(monkeypatch):
