@@ -17,6 +17,7 @@ from storage.auditor.presence import Presence
 from storage.device.probe import Probe
 from storage.duties.duty import Duty
 from storage.duties.failures import isolate, set_round_interval
+from storage.model.index import IndexFailedError
 from storage.node.local_devices import LocalDevice
 from storage.node.node import Node
 from storage.settings import StorageSettings
@@ -26,7 +27,7 @@ PART_OF_INTERVAL = 24
 """After an audit, a device rests for the interval divided by this, whatever the audit found."""
 REST_S_MAX = 3600.0
 NEW_DEVICE_S = 900.0
-"""The first audit of a device waits this long at most: it would read what was just written."""
+"""After a start, a device's first audit waits this long: it would read what was just written."""
 PROBES_MAX = 4
 """Each is a process, and all devices of a node tend to be due at the same time."""
 log = get_logger()
@@ -67,7 +68,7 @@ class AuditDuty:
         self._duty = duty
         self._probe = probe
         self._begun_s: dict[int, float] = {}
-        self._first_audit_s = world.clock.monotonic_s() + min(self._rest_s, NEW_DEVICE_S)
+        self._started_s = world.clock.monotonic_s()
         self._running: set[int] = set()
         self._probes = trio.CapacityLimiter(PROBES_MAX)
         self.facts: dict[str, object] = {}
@@ -92,6 +93,17 @@ class AuditDuty:
         age_s = self._world.clock.monotonic_s() - self._begun_s.get(number, -math.inf)
         return number not in self._running and age_s > self._rest_s
 
+    def _is_too_new(self, number: int, device: LocalDevice) -> bool:
+        """Return whether a first audit must wait; it would slow down the filling of a newcomer."""
+        clock, is_joining = self._world.clock, number in self._node.placement.joining
+        delay_s = self._interval_s if is_joining else min(self._rest_s, NEW_DEVICE_S)
+        if clock.monotonic_s() >= self._started_s + delay_s:
+            return False
+        try:
+            return not any(map(any, read_dates(device.index, wall_s(clock)).values()))
+        except IndexFailedError:  # the audit fails the device
+            return False
+
     async def _try_audit(self, number: int, device: LocalDevice) -> None:
         try:
             with isolate(f"device {number}", OSError), self._duty.part() as duty:
@@ -108,10 +120,7 @@ class AuditDuty:
         """
         auditor = Auditor(self._world, device.index, device.folder, device.replica, duty)
         now_s = wall_s(self._world.clock)
-        if not auditor.is_due(now_s - self._interval_s):
-            return
-        is_early = self._world.clock.monotonic_s() < self._first_audit_s
-        if is_early and not any(map(any, read_dates(device.index, now_s).values())):
+        if not auditor.is_due(now_s - self._interval_s) or self._is_too_new(number, device):
             return
         self._begun_s[number] = self._world.clock.monotonic_s()
         async with self._probes:

@@ -17,9 +17,14 @@ from storage.device.folder import DeviceFolder
 from storage.device.payload import describe_image
 from storage.duties.budget import Budget
 from storage.duties.duty import Duties, Duty, free_duty
+from storage.model.index import IndexFailedError
 from storage.settings import StorageSettings
 from tests.storage.keeper.test_ledger import LARGE, SMALL, made, put
 from tests.storage.memory_store import memory_store
+
+
+def node_of(env):
+    return SimpleNamespace(devices=env.devices, placement=SimpleNamespace(joining=set()))
 
 
 async def test_an_audit_is_postponed_while_no_process_can_start(autojump_clock):
@@ -34,7 +39,7 @@ async def test_an_audit_is_postponed_while_no_process_can_start(autojump_clock):
         await put(env, await made(env), "small", SMALL)
         device = env.devices[0]
         device.folder = DeviceFolder(env.disk, device.payloads.root.parent)
-        settings, node = StorageSettings(audit_interval_s=60), SimpleNamespace(devices=env.devices)
+        settings, node = StorageSettings(audit_interval_s=60), node_of(env)
         duty = AuditDuty(
             env.world, node, settings, lambda *_: None, free_duty(env.world.clock), probe
         )
@@ -51,7 +56,7 @@ async def test_only_a_new_device_waits_for_its_audit(autojump_clock):
 
     minutes, settings = [], StorageSettings()
     async with memory_store(devices=1, replicas=1) as env:
-        device, node = env.devices[0], SimpleNamespace(devices=env.devices)
+        device, node = env.devices[0], node_of(env)
         device.folder = DeviceFolder(env.disk, device.payloads.root.parent)
         for _ in range(2):
             start_s, duty = trio.current_time(), free_duty(env.world.clock)
@@ -59,6 +64,38 @@ async def test_only_a_new_device_waits_for_its_audit(autojump_clock):
                 await AuditDuty(env.world, node, settings, lambda *_: None, duty, probe).run()
             await put(env, await made(env), "small", SMALL)  # its policy was never audited
     assert minutes == [15, 1]
+
+
+async def audit_minutes(env, joining):
+    """Run the duty for 25 minutes, with an interval of 20; return when audits started."""
+
+    async def probe(_folder):
+        minutes.append(round((trio.current_time() - start_s) / 60))
+
+    minutes, start_s, node = [], trio.current_time(), node_of(env)
+    node.placement.joining, device = joining, env.devices[0]
+    device.folder = DeviceFolder(env.disk, device.payloads.root.parent)
+    settings, duty = StorageSettings(audit_interval_s=1190), free_duty(env.world.clock)
+    with trio.move_on_after(1500):
+        await AuditDuty(env.world, node, settings, lambda *_: None, duty, probe).run()
+    return minutes
+
+
+@pytest.mark.parametrize(("joining", "minute"), [({1}, 1), ({0}, 20)])
+async def test_the_first_audit_waits_for_a_fill_up_to_an_interval(autojump_clock, joining, minute):
+    async with memory_store(devices=1, replicas=1) as env:
+        assert (await audit_minutes(env, joining))[0] == minute
+        await put(env, await made(env), "small", SMALL)  # its policy was never audited
+        assert (await audit_minutes(env, joining))[0] == 1
+
+
+async def test_the_audit_of_an_unreadable_index_does_not_wait(autojump_clock, monkeypatch):
+    def fail(*_):
+        raise IndexFailedError("corrupt page")
+
+    monkeypatch.setattr("storage.auditor.dates.read_proofs", fail)
+    async with memory_store(devices=1, replicas=1) as env:
+        assert (await audit_minutes(env, {0}))[:1] == [1]
 
 
 async def test_a_probe_that_gets_no_thread_raises_an_os_error(tmp_path, monkeypatch):
@@ -78,7 +115,7 @@ async def slow_audits(env, seconds, restarts=1):
 
     for device in env.devices.values():
         device.folder = DeviceFolder(env.disk, device.payloads.root.parent)
-    clock, node = env.world.clock, SimpleNamespace(devices=env.devices)
+    clock, node = env.world.clock, node_of(env)
     for _ in range(restarts):
         duty = Duty("auditor", clock, Budget(clock, len(LARGE) / 10))
         settings = StorageSettings(audit_interval_s=1)
