@@ -42,6 +42,8 @@ from storage.replicator.row_repair import RowRepair
 from storage.replicator.shares import fellow_voters, shared_ranges, voters_to_join
 from storage.replicator.subranges import sum_subranges
 
+COLLECTIONS_AT_ONCE = 4
+"""Pulling a small listing takes about ten round trips and little CPU."""
 _YOUNG = Branch("replicator: a difference was too young to be judged")
 
 
@@ -266,21 +268,24 @@ class Replicator:
         differing = await self._differing(peer, kind.ring, mask, report)
         if not differing:
             return
+
+        async def pull(name_hash: bytes) -> None:
+            item = f"listing {name_hash.hex()} of device {peer.number}"
+            with isolate(item, ReplicaFailedError) as attempt, self._epochs.request():
+                rows = await self._rows.bring(
+                    peer, kind, name_hash, lambda at: self._is_settled(at, report)
+                )
+                report.rows_pulled += rows.brought
+                report.records_failed += rows.failed
+            report.records_failed += attempt.has_failed
+
         mask, after = ranges_mask(iter(differing)), b""
         while True:
             page = await peer.read(reads.COLLECTIONS, kind, mask, after)
             mine = await self._local.read(reads.COLLECTIONS, kind, mask, after)
             held = {one.name_hash: one for one in mine}
-            for one in page:
-                if held.get(one.name_hash) != one:
-                    item = f"listing {one.name_hash.hex()} of device {peer.number}"
-                    with isolate(item, ReplicaFailedError) as attempt, self._epochs.request():
-                        rows = await self._rows.bring(
-                            peer, kind, one.name_hash, lambda at: self._is_settled(at, report)
-                        )
-                        report.rows_pulled += rows.brought
-                        report.records_failed += rows.failed
-                    report.records_failed += attempt.has_failed
+            lacking = [one.name_hash for one in page if held.get(one.name_hash) != one]
+            await work_off(lacking, pull, COLLECTIONS_AT_ONCE)
             if len(page) < COLLECTIONS_MAX:
                 return
             after = page[-1].name_hash

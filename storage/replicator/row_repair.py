@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import partial
 from typing import NamedTuple
 
 import trio
@@ -37,6 +36,7 @@ from storage.writer.client import COMMIT_DEADLINE_S, CommitUnknownError, DeviceU
 
 GROUP_ROWS_MAX = 256
 RANGES_AT_ONCE = 4
+"""For all collections together. More would queue up ahead of the peer's clients."""
 ROW_SIZE_BYTES = 256  # an estimate
 SPLIT_GRACE_MS = 3_600_000
 """How long a first split postpones repairs; it may be paused, or wait for a full device."""
@@ -125,6 +125,7 @@ class RowRepair:
         self._duty = duty
         self._latencies = store.records.context.voters.latencies.listings
         self._filling = Filling(local, duty)
+        self._ranges = trio.CapacityLimiter(RANGES_AT_ONCE)
 
     async def bring(
         self,
@@ -183,6 +184,11 @@ class RowRepair:
 
     async def _bring_rows(self, rows: _Collection) -> None:
         """Copy rows that the peer has and the device lacks, range by range."""
+
+        async def bring_range(differing: _Difference) -> None:
+            async with self._ranges:
+                await self._bring_range(rows, differing)
+
         if await self._catches_up(rows):
             return
         start: bytes | None = b""
@@ -199,7 +205,8 @@ class RowRepair:
                 if theirs.digest != held.digest
             ]
             workers = workers_for(RANGES_AT_ONCE, self._latencies.is_distant(rows.peer.number))
-            await work_off(differing, partial(self._bring_range, rows), workers)
+            self._ranges.total_tokens = workers
+            await work_off(differing, bring_range, workers)
             start = begins[-1] or None
 
     async def _catches_up(self, rows: _Collection) -> bool:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections import Counter
+
 import pytest
 import trio.testing
 
@@ -28,6 +30,7 @@ from storage.replica import reads
 from storage.replica.interface import ReplicaFailedError
 from storage.replica.local import LocalReplica
 from storage.replicator.replicator import ReplicationReport, Replicator
+from storage.replicator.row_repair import RowRepair
 from tests.storage.memory_store import BytesBody, MemoryStore, memory_store
 from tests.storage.storage_samples import Samples
 
@@ -112,6 +115,45 @@ async def test_a_device_that_was_away_is_brought_what_it_missed() -> None:
         assert await read_at(env, 2, "gone") is None
         again = await replicator_of(env, 2).run_once()
         assert (again.ranges_differing, again.names_scanned, again.rows_pulled) == (0, 0, 0)
+
+
+async def test_small_listings_share_their_round_trips(autojump_clock, monkeypatch):
+    async def read_slowly(self, kind, *arguments, read=LocalReplica.read):
+        if kind is reads.RANGES and self.number != 2:
+            await trio.sleep(1)
+        return await read(self, kind, *arguments)
+
+    async with memory_store(devices=3, replicas=3) as env:
+        env.devices[2].replica.failed = "away"
+        for number in range(20):
+            await env.store.create_container("AUTH_a", f"c{number}", {})
+        env.devices[2].replica.failed = None
+        pass_time(env, 60)
+        monkeypatch.setattr(LocalReplica, "read", read_slowly)
+        with trio.fail_after(20):  # each container takes two such reads
+            assert not (await replicator_of(env, 2).run_once()).records_failed
+        for number in range(20):
+            name_hash = env.hasher("AUTH_a", f"c{number}")
+            assert await env.devices[2].replica.read(reads.CONTAINER, name_hash)
+
+
+async def test_listings_share_the_limit_on_reads_of_rows(autojump_clock, monkeypatch):
+    async def bring_slowly(*_):
+        started_s.append(trio.current_time())
+        await trio.sleep(1)
+
+    started_s = []
+    monkeypatch.setattr("storage.replicator.row_repair.RANGES_AT_ONCE", 2)
+    monkeypatch.setattr(RowRepair, "_bring_range", bring_slowly)
+    async with memory_store(devices=3, replicas=3) as env:
+        env.devices[2].replica.failed = "away"
+        for number in range(8):
+            await env.store.create_container("AUTH_a", f"c{number}", {})
+            container = await env.store.container("AUTH_a", f"c{number}")
+            await env.store.put_object(container, "o", Attributes("x/y", {}, {}), BytesBody(SMALL))
+        env.devices[2].replica.failed = None
+        await replicator_of(env, 2).run_once()
+    assert max(Counter(started_s).values()) == 2
 
 
 @pytest.mark.parametrize("payload", [SMALL, LARGE])
