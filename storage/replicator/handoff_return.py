@@ -33,7 +33,7 @@ from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
 from storage.replica.local import LocalReplica
 from storage.replicator.obsolete import ObsoleteRecords
-from storage.replicator.shares import awaited_ranges, foreign_ranges
+from storage.replicator.shares import awaited_ranges, foreign_ranges, group_by_voters
 from storage.rpc.bundles import read_bundle
 from storage.writer.client import COMMIT_DEADLINE_S, CommitUnknownError, DeviceUnavailableError
 
@@ -91,12 +91,10 @@ class HandoffReturn:
             newcomers = self._placement.newcomers_of_objects(policy)
             foreign = foreign_ranges(self._local.number, voters, newcomers)
             held = await self._local.read(reads.RANGE_DIGESTS, ring_key(policy), foreign)
-            for number in sorted(held):
-                item = f"the handoffs in range {number} of policy {policy}"
+            for owners, ranges in group_by_voters(sorted(held), voters):
+                item = f"the handoffs starting at range {ranges[0]} of policy {policy}"
                 with isolate(item, ReplicaFailedError) as attempt:
-                    await self._return_range(
-                        policy, number, of_range(voters, number), obsolete, report
-                    )
+                    await self._return_ranges(policy, ranges, owners, obsolete, report)
                 report.foreign += attempt.has_failed
         return report
 
@@ -111,9 +109,9 @@ class HandoffReturn:
             voters = self._placement.voters_of_objects(policy)
             newcomers = self._placement.newcomers_of_objects(policy)
             awaited = awaited_ranges(self._local.number, voters, newcomers)
-            for number in await self._unconfirmed(policy, awaited):
-                others = [self._replicas[one] for one in of_range(voters, number)]
-                async with aclosing(self._pages(policy, number)) as pages:
+            for owners, ranges in group_by_voters(await self._unconfirmed(policy, awaited), voters):
+                others = [self._replicas[one] for one in owners]
+                async with aclosing(self._pages(policy, ranges)) as pages:
                     async for ours in pages:
                         found = await obsolete.find(policy, ours, others, majority(len(others)))
                         is_clean &= found is not None and await self._drop(policy, found)
@@ -139,9 +137,9 @@ class HandoffReturn:
             _OBSOLETE.reached()
         return await self._withdraw(policy, copies)
 
-    async def _pages(self, policy: int, number: int) -> AsyncGenerator[list[Copy], None]:
-        """Yield the records of a range, a bundle of whole names at a time."""
-        mask, after = ranges_mask(iter((number,))), b""
+    async def _pages(self, policy: int, ranges: Sequence[int]) -> AsyncGenerator[list[Copy], None]:
+        """Yield the records of some ranges, a bundle of whole names at a time."""
+        mask, after = ranges_mask(iter(ranges)), b""
         while True:
             names = await self._local.read(reads.NAMES_OF_RANGES, policy, mask, after)
             hashes = [one.name_hash for one in names]
@@ -153,16 +151,16 @@ class HandoffReturn:
                 return
             after = names[-1].name_hash
 
-    async def _return_range(
+    async def _return_ranges(
         self,
         policy: int,
-        number: int,
+        ranges: Sequence[int],
         voters: Sequence[int],
         obsolete: ObsoleteRecords | None,
         report: ReturnReport,
     ) -> None:
         others = [self._replicas[one] for one in voters]
-        async with aclosing(self._pages(policy, number)) as pages:
+        async with aclosing(self._pages(policy, ranges)) as pages:
             async for ours in pages:
                 found = await obsolete.find(policy, ours, others, len(others)) if obsolete else []
                 if found is None or not await self._drop(policy, found):
@@ -175,23 +173,23 @@ class HandoffReturn:
         self, policy: int, ours: Sequence[Copy], voters: Sequence[int], report: ReturnReport
     ) -> None:
         """Copy names to each voter; then remove those that all voters hold."""
-        page = {one.name_hash for one in ours}
-        report.foreign += len(page)
+        returned = {one.name_hash for one in ours}
+        report.foreign += len(returned)
         for voter in voters:
             try:
-                page &= await self._push(policy, ours, self._replicas[voter], page, report)
+                returned &= await self._push(policy, ours, self._replicas[voter], report)
             except (ReplicaFailedError, DiskError) as error:
                 log.info(
                     "cannot return handoff data to a voter; will retry",
                     device=voter,
                     reason=str(error),
                 )
-                return
-        leaving = [one for one in ours if one.name_hash in page]
+                returned.clear()
+        leaving = [one for one in ours if one.name_hash in returned]
         is_noted = await self._pass_on_notes(policy, leaving, voters)
         if leaving and is_noted and await self._withdraw(policy, leaving):
             _RETURNED.reached()
-            report.returned += len(page)
+            report.returned += len(returned)
 
     async def _pass_on_notes(
         self, policy: int, copies: Sequence[Copy], voters: Sequence[int]
@@ -219,20 +217,29 @@ class HandoffReturn:
         return True
 
     async def _push(
+        self, policy: int, ours: Sequence[Copy], voter: Replica, report: ReturnReport
+    ) -> set[bytes]:
+        """Copy to a voter the records that it lacks; return the names that it holds completely."""
+        whole: set[bytes] = set()
+        names = sorted({one.name_hash for one in ours})
+        while names:  # the voter's bundle may end earlier than ours
+            done, theirs = await read_bundle(voter, policy, names)
+            answered, names = set(names[: max(1, done)]), names[max(1, done) :]
+            copies = [one for one in ours if one.name_hash in answered]
+            whole |= await self._push_lacking(policy, copies, theirs, voter, report)
+        return whole
+
+    async def _push_lacking(
         self,
         policy: int,
         ours: Sequence[Copy],
+        theirs: Sequence[Copy],
         voter: Replica,
-        wanted: set[bytes],
         report: ReturnReport,
     ) -> set[bytes]:
-        """Copy to a voter the records that it lacks; return the names that it holds completely."""
-        _, theirs = await read_bundle(voter, policy, sorted(wanted))
         held = {(one.name_hash, one.record.version_id): one for one in theirs}
-        whole = set(wanted)
+        whole = {one.name_hash for one in ours}
         for copy in ours:
-            if copy.name_hash not in wanted:
-                continue
             known = held.get((copy.name_hash, copy.record.version_id))
             if known is not None and not known.is_hollow and not _is_news(copy, known):
                 continue

@@ -38,10 +38,10 @@ from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError, is_too_large
 from storage.replica.local import LocalReplica
 from storage.replicator.filling import Filling
+from storage.replicator.shares import group_by_voters
 from storage.rpc.bundles import read_bundle
 from storage.writer.client import COMMIT_DEADLINE_S, CommitUnknownError, DeviceUnavailableError
 
-SPAN_RANGES_MAX = 64
 SPANS_AT_ONCE = 2
 """One is read while the other is stored. More would queue up ahead of the peer's clients."""
 FILES_AT_ONCE = 64
@@ -120,25 +120,14 @@ class ObjectRepair:
         until: bytes,
         report: ObjectReport,
     ) -> Iterator[Span]:
-        """Group the ranges that have the same voters, in any order."""
-        alike: dict[tuple[tuple[int, ...], bool], list[int]] = {}
-        of_ranges = self._placement.voters_of_objects(policy)
+        """Group ranges by their voters, and by whether the device is joining them."""
+        own, of_ranges = self._local.number, self._placement.voters_of_objects(policy)
         arrivals = self._placement.arrivals_of_objects(policy)
-        for number in ranges:
-            key = (
-                tuple(sorted(of_range(of_ranges, number))),
-                self._local.number in of_range(arrivals, number),
-            )
-            alike.setdefault(key, []).append(number)
-        for (voters, is_arriving), numbers in alike.items():
-            others = [
-                self._replicas[one]
-                for one in voters
-                if one not in (peer.number, self._local.number)
-            ]
-            needed = majority(len(voters)) - 1
-            for at in range(0, len(numbers), SPAN_RANGES_MAX):
-                some = numbers[at : at + SPAN_RANGES_MAX]
+        for is_arriving in (False, True):  # established ranges lack a copy, so they come first
+            numbers = [one for one in ranges if (own in of_range(arrivals, one)) == is_arriving]
+            for voters, some in group_by_voters(numbers, of_ranges):
+                others = [self._replicas[one] for one in voters if one not in (peer.number, own)]
+                needed = majority(len(voters)) - 1
                 yield Span(
                     peer, others, needed, policy, some, is_settled, until, report, is_arriving
                 )

@@ -7,18 +7,31 @@ of a pass that finds nothing.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Set
+from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 from functools import wraps
 from typing import TypeVar
 
 from storage.device.comparison import ranges_mask
 from storage.model.sums import range_numbers
-from storage.placement.voters import OfRanges
+from storage.placement.voters import OfRanges, of_range
 
+SPAN_RANGES_MAX = 64
 REMEMBERED_MAX = 256
 """How many answers of each kind are cached; there are a few per ring and device."""
 T = TypeVar("T")
 Derive = Callable[[int, OfRanges, OfRanges], T]
+
+
+def group_by_voters(
+    ranges: Iterable[int], voters: OfRanges
+) -> Iterator[tuple[tuple[int, ...], list[int]]]:
+    """Group ranges by their set of voters, so that they can share requests; keep their order."""
+    alike: dict[tuple[int, ...], list[int]] = {}
+    for number in ranges:
+        alike.setdefault(tuple(sorted(of_range(voters, number))), []).append(number)
+    for devices, numbers in alike.items():
+        for at in range(0, len(numbers), SPAN_RANGES_MAX):
+            yield devices, numbers[at : at + SPAN_RANGES_MAX]
 
 
 def _remembered(derive: Derive[T]) -> Derive[T]:

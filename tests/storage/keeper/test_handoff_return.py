@@ -8,6 +8,7 @@ from storage.duties.copying import copy_record
 from storage.duties.duty import free_duty
 from storage.replica import reads
 from storage.replicator.handoff_return import HandoffReturn
+from storage.rpc.bundles import read_bundle
 from tests.storage.keeper.test_damage_repair import repair_of
 from tests.storage.keeper.test_ledger import SMALL, made, put
 from tests.storage.memory_store import MemoryStore, memory_store
@@ -46,3 +47,69 @@ async def test_a_voter_whose_payload_rotted_gets_it_anew(
         _, (mended,) = await replicas[voter].read(reads.BUNDLE, 0, [name_hash])
         assert mended.payload == SMALL
         assert await replicas[away].read(reads.BUNDLE, 0, [name_hash]) == (1, [])
+
+
+async def hand_off(env):
+    """Give device 0 copies of objects that it does not vote on; return their voters by hash."""
+    container, duty, foreign = await made(env), free_duty(env.world.clock), {}
+    for name in map(str, range(100)):
+        name_hash = env.hasher("AUTH_a", "c", name)
+        if 0 not in (voters := env.placement.object(0, name_hash)):
+            foreign[name_hash] = frozenset(voters)
+            await put(env, container, name, SMALL)
+            source = env.devices[max(voters)].replica
+            _, (copy,) = await source.read(reads.BUNDLE, 0, [name_hash])
+            assert await copy_record(copy, 0, source, env.devices[0].replica, duty)
+    return foreign
+
+
+async def return_handoffs(env):
+    replicas = {number: device.replica for number, device in env.devices.items()}
+    duty = free_duty(env.world.clock)
+    return await HandoffReturn(env.placement, replicas, replicas[0], duty).run_once()
+
+
+async def holders(env, name_hash):
+    return {
+        number
+        for number, device in env.devices.items()
+        if (await device.replica.read(reads.BUNDLE, 0, [name_hash]))[1]
+    }
+
+
+async def test_ranges_with_the_same_voters_are_returned_together(monkeypatch):
+    async def count_read(voter, *arguments):
+        asked.append(voter.number)
+        return await read_bundle(voter, *arguments)
+
+    asked = []
+    monkeypatch.setattr("storage.replicator.handoff_return.read_bundle", count_read)
+    async with memory_store(devices=5, replicas=3) as env:
+        foreign = await hand_off(env)
+        assert (await return_handoffs(env)).returned == len(foreign)
+        assert 3 < len(asked) == 3 * len(set(foreign.values())) < len(foreign)
+        assert {name_hash: await holders(env, name_hash) for name_hash in foreign} == foreign
+
+
+async def test_short_groups_pages_and_bundles_skip_no_name(monkeypatch):
+    monkeypatch.setattr("storage.replicator.shares.SPAN_RANGES_MAX", 5)
+    monkeypatch.setattr("storage.device.comparison.NAMES_MAX", 3)
+    monkeypatch.setattr("storage.replicator.handoff_return.NAMES_MAX", 3)
+    monkeypatch.setattr(
+        "storage.replicator.handoff_return.read_bundle",
+        lambda voter, policy, names: read_bundle(voter, policy, names[:2]),
+    )
+    async with memory_store(devices=4, replicas=3) as env:
+        foreign = await hand_off(env)
+        report = await return_handoffs(env)
+        assert (report.returned, report.records_pushed) == (len(foreign), 0)
+
+
+async def test_a_voter_that_is_down_does_not_keep_handoffs_from_the_others():
+    async with memory_store(devices=4, replicas=3) as env:
+        env.devices[2].replica.failed = "away"
+        foreign = await hand_off(env)
+        env.devices[1].replica.failed, env.devices[2].replica.failed = "away", None
+        assert (await return_handoffs(env)).returned == 0
+        env.devices[1].replica.failed = None
+        assert {len(await holders(env, name_hash)) for name_hash in foreign} == {4}
