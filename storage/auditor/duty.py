@@ -101,7 +101,7 @@ class AuditDuty:
             return False
         try:
             return not any(map(any, read_dates(device.index, wall_s(clock)).values()))
-        except IndexFailedError:  # the audit fails the device
+        except IndexFailedError:  # the audit finds out whether the index is corrupt
             return False
 
     async def _try_audit(self, number: int, device: LocalDevice) -> None:

@@ -128,8 +128,7 @@ class ReplicationDuty:
                     else:
                         self.complete.pop(number, None)
             interval_s = self._settings.replication_interval_s
-            # EMPTYING waits for every device. Earlier stages, which can take days, wait only for
-            # newcomers.
+            # EMPTYING waits for handoffs. Earlier stages can take days, and wait for newcomers.
             if is_waiting or self._node.follower.rings.file.stage is Stage.EMPTYING:
                 interval_s = min(FILL_INTERVAL_S, interval_s)
             if not self._are_newcomers_complete():

@@ -172,24 +172,28 @@ class HandoffReturn:
     async def _return_names(
         self, policy: int, ours: Sequence[Copy], voters: Sequence[int], report: ReturnReport
     ) -> None:
-        """Copy names to each voter; then remove those that all voters hold."""
-        returned = {one.name_hash for one in ours}
-        report.foreign += len(returned)
+        """Copy names to each voter; then remove those that all voters hold.
+
+        A name goes no further than the first voter that does not get all of it. Otherwise a damaged
+        record that was never acknowledged could replace the acknowledged one on a majority.
+        """
+        whole = {one.name_hash for one in ours}
+        report.foreign += len(whole)
         for voter in voters:
             try:
-                returned &= await self._push(policy, ours, self._replicas[voter], report)
+                whole = await self._push(policy, ours, self._replicas[voter], report)
             except (ReplicaFailedError, DiskError) as error:
                 log.info(
                     "cannot return handoff data to a voter; will retry",
                     device=voter,
                     reason=str(error),
                 )
-                returned.clear()
-        leaving = [one for one in ours if one.name_hash in returned]
-        is_noted = await self._pass_on_notes(policy, leaving, voters)
-        if leaving and is_noted and await self._withdraw(policy, leaving):
+                return
+            ours = [one for one in ours if one.name_hash in whole]
+        is_noted = await self._pass_on_notes(policy, ours, voters)
+        if ours and is_noted and await self._withdraw(policy, ours):
             _RETURNED.reached()
-            report.returned += len(returned)
+            report.returned += len(whole)
 
     async def _pass_on_notes(
         self, policy: int, copies: Sequence[Copy], voters: Sequence[int]
@@ -237,6 +241,7 @@ class HandoffReturn:
         voter: Replica,
         report: ReturnReport,
     ) -> set[bytes]:
+        """Do the work of `_push` for the names in one of the voter's bundles."""
         held = {(one.name_hash, one.record.version_id): one for one in theirs}
         whole = {one.name_hash for one in ours}
         for copy in ours:

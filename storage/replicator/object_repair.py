@@ -123,7 +123,7 @@ class ObjectRepair:
         """Group ranges by their voters, and by whether the device is joining them."""
         own, of_ranges = self._local.number, self._placement.voters_of_objects(policy)
         arrivals = self._placement.arrivals_of_objects(policy)
-        for is_arriving in (False, True):  # established ranges lack a copy, so they come first
+        for is_arriving in (False, True):  # under-replicated ranges come before moving ones
             numbers = [one for one in ranges if (own in of_range(arrivals, one)) == is_arriving]
             for voters, some in group_by_voters(numbers, of_ranges):
                 others = [self._replicas[one] for one in voters if one not in (peer.number, own)]

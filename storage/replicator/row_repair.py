@@ -195,7 +195,8 @@ class RowRepair:
         while start is not None:
             if start and await self._is_being_split(rows):
                 return
-            ranges = await rows.peer.read(reads.RANGES, rows.owner.id, start, None)
+            async with self._ranges:
+                ranges = await rows.peer.read(reads.RANGES, rows.owner.id, start, None)
             stops = [stop for stop, _ in ranges]
             mine = await self._local.read(reads.RANGES, rows.owner.id, start, stops)
             begins = [start, *stops]

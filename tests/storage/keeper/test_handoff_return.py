@@ -11,6 +11,7 @@ from storage.replicator.handoff_return import HandoffReturn
 from storage.rpc.bundles import read_bundle
 from tests.storage.keeper.test_damage_repair import repair_of
 from tests.storage.keeper.test_ledger import SMALL, made, put
+from tests.storage.keeper.test_replicator import pass_time
 from tests.storage.memory_store import MemoryStore, memory_store
 
 
@@ -105,11 +106,38 @@ async def test_short_groups_pages_and_bundles_skip_no_name(monkeypatch):
         assert (report.returned, report.records_pushed) == (len(foreign), 0)
 
 
-async def test_a_voter_that_is_down_does_not_keep_handoffs_from_the_others():
+async def test_a_damaged_payload_after_the_end_of_a_bundle_is_noticed(monkeypatch):
+    monkeypatch.setattr(
+        "storage.replicator.handoff_return.read_bundle",
+        lambda voter, policy, names: read_bundle(voter, policy, names[:2]),
+    )
     async with memory_store(devices=4, replicas=3) as env:
-        env.devices[2].replica.failed = "away"
         foreign = await hand_off(env)
-        env.devices[1].replica.failed, env.devices[2].replica.failed = "away", None
-        assert (await return_handoffs(env)).returned == 0
-        env.devices[1].replica.failed = None
-        assert {len(await holders(env, name_hash)) for name_hash in foreign} == {4}
+        _, (last,) = await env.devices[0].replica.read(reads.BUNDLE, 0, [max(foreign)])
+        rot(env, 2, last.record.payload_id)
+        assert (await return_handoffs(env)).returned == len(foreign) - 1
+        assert 0 in await holders(env, last.name_hash)
+
+
+@pytest.mark.parametrize("away", [None, 1, 2, 3])
+async def test_a_damaged_handoff_does_not_replace_an_acknowledged_object(away):
+    async with memory_store(devices=4, replicas=3) as env:
+        name_hash, handoff = min(await hand_off(env)), env.devices[0].replica
+        _, (copy,) = await handoff.read(reads.BUNDLE, 0, [name_hash])
+        async with memory_store(devices=4, replicas=3) as other:  # no voter got this overwrite
+            pass_time(other, 1)
+            await put(other, await made(other), copy.record.name, b"unacknowledged")
+            source = other.devices[1].replica
+            _, (newer,) = await source.read(reads.BUNDLE, 0, [name_hash])
+            assert await copy_record(newer, 0, source, handoff, free_duty(env.world.clock))
+        rot(env, 0, newer.record.payload_id)
+        for down in (None, away):
+            for number in (1, 2, 3):
+                env.devices[number].replica.failed = "away" if number == down else None
+            await return_handoffs(env)
+        intact = 0
+        for number in (1, 2, 3):
+            env.devices[number].replica.failed = None
+            _, (held,) = await env.devices[number].replica.read(reads.BUNDLE, 0, [name_hash])
+            intact += held.payload == SMALL
+        assert intact >= 2

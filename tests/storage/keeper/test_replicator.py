@@ -142,6 +142,11 @@ async def test_listings_share_the_limit_on_reads_of_rows(autojump_clock, monkeyp
         started_s.append(trio.current_time())
         await trio.sleep(1)
 
+    async def scan_slowly(self, kind, *arguments, read=LocalReplica.read):
+        if kind is reads.RANGES and self.number != 2:
+            await bring_slowly()
+        return await read(self, kind, *arguments)
+
     started_s = []
     monkeypatch.setattr("storage.replicator.row_repair.RANGES_AT_ONCE", 2)
     monkeypatch.setattr(RowRepair, "_bring_range", bring_slowly)
@@ -152,6 +157,7 @@ async def test_listings_share_the_limit_on_reads_of_rows(autojump_clock, monkeyp
             container = await env.store.container("AUTH_a", f"c{number}")
             await env.store.put_object(container, "o", Attributes("x/y", {}, {}), BytesBody(SMALL))
         env.devices[2].replica.failed = None
+        monkeypatch.setattr(LocalReplica, "read", scan_slowly)
         await replicator_of(env, 2).run_once()
     assert max(Counter(started_s).values()) == 2
 
