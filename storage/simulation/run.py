@@ -247,6 +247,8 @@ class _Run:
         """
         self._note("run", "quiet")
         self._faults.is_quiet = True
+        for machine in self._cluster.machines:  # pack faults fill disks until this moment
+            machine.free_disk()
         while any(worker.node is None for worker in self._cluster.workers):
             await trio.sleep(0.1)
         async with trio.open_nursery() as nursery:
