@@ -18,6 +18,7 @@ from storage.device.comparison import (
     BUNDLE_NAMES_MAX,
     NAMES_MAX,
     Copy,
+    range_of,
     ranges_mask,
 )
 from storage.duties.copying import copy_record
@@ -25,13 +26,14 @@ from storage.duties.duty import Duty
 from storage.duties.failures import isolate
 from storage.model.mutation import Mutation, WithdrawObject
 from storage.model.object import Where, object_prefix, outranks
-from storage.model.sums import ring_key
-from storage.placement.voters import Placement, of_range
+from storage.model.sums import RANGES, ring_key, subrange_of
+from storage.placement.voters import OfRanges, Placement, of_range
 from storage.proxy.agreement.quorum import majority
 from storage.proxy.payloads.copying import set_aside
 from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
 from storage.replica.local import LocalReplica
+from storage.replicator.damage_repair import DAMAGES_A_ROUND
 from storage.replicator.obsolete import ObsoleteRecords
 from storage.replicator.shares import awaited_ranges, foreign_ranges, group_by_voters
 from storage.rpc.bundles import read_bundle
@@ -109,13 +111,24 @@ class HandoffReturn:
             voters = self._placement.voters_of_objects(policy)
             newcomers = self._placement.newcomers_of_objects(policy)
             awaited = awaited_ranges(self._local.number, voters, newcomers)
-            for owners, ranges in group_by_voters(await self._unconfirmed(policy, awaited), voters):
+            suspect = await self._find_damaged_ranges(policy, newcomers)
+            suspect.update(await self._unconfirmed(policy, awaited))
+            for owners, ranges in group_by_voters(sorted(suspect), voters):
                 others = [self._replicas[one] for one in owners]
                 async with aclosing(self._pages(policy, ranges)) as pages:
                     async for ours in pages:
                         found = await obsolete.find(policy, ours, others, majority(len(others)))
                         is_clean &= found is not None and await self._drop(policy, found)
         return is_clean
+
+    async def _find_damaged_ranges(self, policy: int, newcomers: OfRanges) -> set[int]:
+        """Return the awaited ranges with damaged records, which no digest reveals."""
+        locate = subrange_of if len(newcomers) > RANGES else range_of
+        ranges, after = set[int](), b""
+        while page := await self._local.read(reads.DAMAGES, after, DAMAGES_A_ROUND):
+            ranges.update(locate(one.name_hash) for one in page if one.policy == policy)
+            after = page[-1].key
+        return {one for one in ranges if self._local.number in of_range(newcomers, one)}
 
     async def _unconfirmed(self, policy: int, mask: bytes) -> list[int]:
         """Return the ranges in which the device has records, and no voter has just the same."""

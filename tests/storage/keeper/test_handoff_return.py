@@ -6,8 +6,12 @@ import pytest
 
 from storage.duties.copying import copy_record
 from storage.duties.duty import free_duty
+from storage.model.mutation import WithdrawObject
+from storage.model.object import object_prefix
+from storage.proxy.payloads.copying import set_aside
 from storage.replica import reads
 from storage.replicator.handoff_return import HandoffReturn
+from storage.replicator.obsolete import ObsoleteRecords
 from storage.rpc.bundles import read_bundle
 from tests.storage.keeper.test_damage_repair import repair_of
 from tests.storage.keeper.test_ledger import SMALL, made, put
@@ -141,3 +145,25 @@ async def test_a_damaged_handoff_does_not_replace_an_acknowledged_object(away):
             _, (held,) = await env.devices[number].replica.read(reads.BUNDLE, 0, [name_hash])
             intact += held.payload == SMALL
         assert intact >= 2
+
+
+async def test_a_newcomer_drops_an_obsolete_record_that_is_damaged(monkeypatch):
+    """It does not count in digests. Kept, it would be reported as lost for ever."""
+    async with memory_store(devices=4, replicas=3) as env:
+        replicas = {number: device.replica for number, device in env.devices.items()}
+        hashes = sorted(await hand_off(env))
+        _, copies = await replicas[0].read(reads.BUNDLE, 0, hashes[:3])
+        for copy in copies:
+            rot(env, 0, copy.record.payload_id)
+            await set_aside(replicas[0], object_prefix(0, copy.name_hash), copy.record.write_id)
+        for copy in copies[1:]:  # deleted long ago
+            deleted = WithdrawObject(0, copy.name_hash, copy.record.write_id, copy.record.changed)
+            for number in (1, 2, 3):
+                await replicas[number].take([deleted], 5.0)
+        pass_time(env, 200)
+        newcomers = [() if 0 in some else (0,) for some in env.placement.voters_of_objects(0)]
+        monkeypatch.setattr(env.placement, "newcomers_of_objects", lambda _: newcomers)
+        monkeypatch.setattr("storage.replicator.handoff_return.DAMAGES_A_ROUND", 2)
+        back = HandoffReturn(env.placement, replicas, replicas[0], free_duty(env.world.clock))
+        assert await back.drop_obsolete(ObsoleteRecords(env.world.clock, 100))
+        assert [one for one in hashes if 0 not in await holders(env, one)] == hashes[1:3]
