@@ -4,6 +4,7 @@ import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from statistics import fmean
 
 import psutil
 
@@ -18,7 +19,8 @@ from tests.soak.sites import Primary
 DATA_MOVING_EVENTS = {"add_node", "add_disk", "replace_disk", "fill_disk"}
 """These take most of a run. The other events leave the shared CPU freer, so latency is up to
 five times lower then, and some orders of the events would look like growth."""
-_ONLY_PLOTTED = "disks", "health", "requests"
+SPEED_SAMPLES = 15
+_ONLY_PLOTTED = "disks", "health", "requests", "machine"
 
 
 class Monitor:
@@ -69,7 +71,19 @@ class Monitor:
         latency_ms = 1000 * (self.now_s() - start_s)
         self.record("requests", name, latency_ms)
         if self.phases[-1][1] in DATA_MOVING_EVENTS:
-            self.record("latency", name, latency_ms)
+            self.record("latency", name, latency_ms / self._slowdown())
+
+    def measure_speed(self) -> None:
+        """Measure a fixed loop's CPU time, which excludes waiting for other processes."""
+        start_s = time.thread_time()
+        for number in range(20_000):
+            str(number)
+        self.record("machine", "fixed loop", 1000 * (time.thread_time() - start_s))
+
+    def _slowdown(self) -> float:
+        """Return the loop's time relative to the start; on a shared host it can double."""
+        loops_ms = [value for _, value in self.series["machine"]["fixed loop"]]
+        return fmean(loops_ms[-SPEED_SAMPLES:]) / fmean(loops_ms[:SPEED_SAMPLES])
 
     def measure_disks(self, cluster: Primary) -> None:
         for device, (used, capacity) in cluster.usage().items():

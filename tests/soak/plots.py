@@ -12,6 +12,7 @@ PANELS = {
     "descriptors": "open descriptors",
     "disks": "% full",
     "space": "% full, between events",
+    "machine": "CPU time, ms",
     "requests": "latency, ms",
 }
 _PER_PROCESS = ("memory", "descriptors")
@@ -20,7 +21,7 @@ _PER_PROCESS = ("memory", "descriptors")
 def draw(monitor: Monitor, title: str, path: Path) -> None:
     figure = Figure(figsize=(16, 16), layout="constrained")
     figure.suptitle(title, parse_math=False)
-    heights = [1 if kind == "health" else 3 for kind in PANELS]
+    heights = [1 if kind in ("health", "machine") else 3 for kind in PANELS]
     rows = figure.subplots(len(PANELS), sharex=True, height_ratios=heights)
     panels = dict(zip(PANELS, rows, strict=True))
     for kind, axes in panels.items():

@@ -119,6 +119,7 @@ class Soak:
         return node
 
     def observe(self) -> None:
+        self.monitor.measure_speed()
         self.monitor.measure_disks(self.cluster)
         for node in (*self.cluster.nodes, self.cluster.remote, self.standby):
             if node.starts:

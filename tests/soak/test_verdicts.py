@@ -3,6 +3,7 @@
 import json
 import math
 import random
+from itertools import zip_longest
 
 import pytest
 
@@ -55,7 +56,7 @@ def test_no_false_alarm(kind, value_at):
     assert first_alarm_s(kind, value_at) is None
 
 
-def time_requests(events):
+def time_requests(events, loops_ms=()):
     """Time a request every five seconds, for ten minutes of each event with its latency in ms."""
     from tests.soak.monitor import Monitor  # needs psutil, which only the long tests install
 
@@ -66,9 +67,10 @@ def time_requests(events):
         nonlocal now_s
         now_s += latency_ms / 1000
 
-    for event, latency_ms in events:
+    for (event, latency_ms), loop_ms in zip_longest(events, loops_ms, fillvalue=2):
         with monitor.phase(event):
             for _ in range(120):
+                monitor.record("machine", "fixed loop", loop_ms)
                 monitor.timed("PUT", request, latency_ms)
                 now_s += 5
     return monitor.series
@@ -87,6 +89,14 @@ def test_growing_latency_fails_the_run():
     events = "add_node", "kill_node", "replace_disk", "fill_disk", "add_disk", "fill_disk"
     with pytest.raises(Violation, match="latency of PUT kept growing"):
         time_requests(zip(events, (30, 25, 60, 90, 120, 150), strict=True))
+
+
+@pytest.mark.long
+def test_latency_is_judged_relative_to_the_speed_of_the_machine():
+    events = ["add_disk"] * 5
+    time_requests(zip(events, (30, 30, 45, 60, 75), strict=True), (2, 2, 3, 4, 5))
+    with pytest.raises(Violation, match="latency of PUT kept growing"):
+        time_requests(zip(events, (30, 30, 30, 30, 30), strict=True), (5, 5, 3.4, 2.5, 2))
 
 
 def contradictions(state, verdict, reasons):
