@@ -3,11 +3,16 @@
 import json
 import random
 import shutil
+from collections import Counter
 from concurrent.futures import Future, ThreadPoolExecutor
 from subprocess import CompletedProcess
 
 import pytest
 
+from atoll.cluster import require_cluster
+from atoll.world import real_world
+from storage.model.path import PathHasher
+from storage.placement.rings import read_rings
 from tests.cloud.running_cloud import wait_for
 from tests.cloud.swift_client import SwiftClient
 from tests.cluster.running_cluster import COLD, RunningCluster, RunningNode
@@ -26,6 +31,18 @@ def payload_bytes(node: RunningNode, device: int) -> int:
     return sum(path.stat().st_size for path in folder.glob("*/*"))
 
 
+def placed_copies(node: RunningNode) -> set[tuple[int, int]]:
+    """Return the number of each object in the bucket "moving" with each device that holds it."""
+    disk = real_world().disk
+    hasher = PathHasher(bytes.fromhex(require_cluster(disk, node.folder.root).hash_salt))
+    placement = read_rings(disk, node.storage.rings).placement()
+    return {
+        (number, device)
+        for number in range(OBJECTS)
+        for device in placement.object(0, hasher("AUTH_demo", "moving", f"{number}"))
+    }
+
+
 def names(node: RunningNode) -> set[str]:
     """Return the roles that a node runs."""
     return {role["name"] for role in node.status()["roles"]}
@@ -39,6 +56,7 @@ def test_device_comes_and_goes_unnoticed(cluster: RunningCluster) -> None:
     for number in range(OBJECTS):
         s3.put_object(Bucket="moving", Key=f"{number}", Body=payload)
 
+    before = placed_copies(second)
     added = second.atoll("device", "add", "--json", patience_s=CHANGE_PATIENCE_S)
     assert added.returncode == 0, added.stderr
     preview = json.loads(added.stdout)
@@ -47,7 +65,9 @@ def test_device_comes_and_goes_unnoticed(cluster: RunningCluster) -> None:
     assert preview["folder"] == str(second.storage.device(device))
     # While a copied file is being packed, its bytes exist twice.
     wait_for(lambda: not any(second.storage.device(device).glob("payload/??/*")))
-    assert payload_bytes(second, device) == pytest.approx(preview["moved_bytes"], rel=0.05)
+    received = Counter(one for _, one in placed_copies(second) - before)  # by old devices, too
+    assert preview["moved_bytes"] == pytest.approx(received.total() * SIZE_BYTES, rel=0.01)
+    assert payload_bytes(second, device) == pytest.approx(received[device] * SIZE_BYTES, rel=0.01)
     assert f"disk-{device}" in names(second)
 
     with writing([first, third], "shrinking") as under_way:
