@@ -19,6 +19,7 @@ from storage.device.comparison import (
     NAMES_MAX,
     Copy,
     range_of,
+    ranges_in,
     ranges_mask,
 )
 from storage.duties.copying import copy_record
@@ -26,8 +27,8 @@ from storage.duties.duty import Duty
 from storage.duties.failures import isolate
 from storage.model.mutation import Mutation, WithdrawObject
 from storage.model.object import Where, object_prefix, outranks
-from storage.model.sums import RANGES, ring_key, subrange_of
-from storage.placement.voters import OfRanges, Placement, of_range
+from storage.model.sums import RANGES_SIZE_BYTES, ring_key, subrange_of
+from storage.placement.voters import Placement, of_range
 from storage.proxy.agreement.quorum import majority
 from storage.proxy.payloads.copying import set_aside
 from storage.replica import reads
@@ -98,6 +99,9 @@ class HandoffReturn:
                 with isolate(item, ReplicaFailedError) as attempt:
                     await self._return_ranges(policy, ranges, owners, obsolete, report)
                 report.foreign += attempt.has_failed
+            if obsolete and (damaged := await self._find_damaged_ranges(policy, foreign)):
+                with isolate(f"the damaged handoffs of policy {policy}", ReplicaFailedError):
+                    await self._drop_in_ranges(policy, damaged, obsolete, needs_all=True)
         return report
 
     async def drop_obsolete(self, obsolete: ObsoleteRecords) -> bool:
@@ -111,24 +115,33 @@ class HandoffReturn:
             voters = self._placement.voters_of_objects(policy)
             newcomers = self._placement.newcomers_of_objects(policy)
             awaited = awaited_ranges(self._local.number, voters, newcomers)
-            suspect = await self._find_damaged_ranges(policy, newcomers)
-            suspect.update(await self._unconfirmed(policy, awaited))
-            for owners, ranges in group_by_voters(sorted(suspect), voters):
-                others = [self._replicas[one] for one in owners]
-                async with aclosing(self._pages(policy, ranges)) as pages:
-                    async for ours in pages:
-                        found = await obsolete.find(policy, ours, others, majority(len(others)))
-                        is_clean &= found is not None and await self._drop(policy, found)
+            ranges = await self._find_damaged_ranges(policy, awaited)
+            ranges.update(await self._unconfirmed(policy, awaited))
+            is_clean &= await self._drop_in_ranges(policy, ranges, obsolete, needs_all=False)
         return is_clean
 
-    async def _find_damaged_ranges(self, policy: int, newcomers: OfRanges) -> set[int]:
-        """Return the awaited ranges with damaged records, which no digest reveals."""
-        locate = subrange_of if len(newcomers) > RANGES else range_of
+    async def _drop_in_ranges(
+        self, policy: int, ranges: set[int], obsolete: ObsoleteRecords, *, needs_all: bool
+    ) -> bool:
+        """Drop what all voters, or a majority, show to be obsolete; return whether none is left."""
+        is_clean, voters = True, self._placement.voters_of_objects(policy)
+        for owners, some in group_by_voters(sorted(ranges), voters):
+            others = [self._replicas[one] for one in owners]
+            needed = len(others) if needs_all else majority(len(others))
+            async with aclosing(self._pages(policy, some)) as pages:
+                async for ours in pages:
+                    found = await obsolete.find(policy, ours, others, needed)
+                    is_clean &= found is not None and await self._drop(policy, found)
+        return is_clean
+
+    async def _find_damaged_ranges(self, policy: int, mask: bytes) -> set[int]:
+        """Return the ranges in a mask that have damaged records, which no digest reveals."""
+        locate = subrange_of if len(mask) > RANGES_SIZE_BYTES else range_of
         ranges, after = set[int](), b""
         while page := await self._local.read(reads.DAMAGES, after, DAMAGES_A_ROUND):
             ranges.update(locate(one.name_hash) for one in page if one.policy == policy)
             after = page[-1].key
-        return {one for one in ranges if self._local.number in of_range(newcomers, one)}
+        return ranges.intersection(ranges_in(mask, 0)) if ranges else ranges
 
     async def _unconfirmed(self, policy: int, mask: bytes) -> list[int]:
         """Return the ranges in which the device has records, and no voter has just the same."""

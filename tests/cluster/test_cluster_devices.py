@@ -32,7 +32,7 @@ def payload_bytes(node: RunningNode, device: int) -> int:
 
 
 def placed_copies(node: RunningNode) -> set[tuple[int, int]]:
-    """Return the number of each object in the bucket "moving" with each device that holds it."""
+    """Return the (object, device) pairs of the bucket "moving"."""
     disk = real_world().disk
     hasher = PathHasher(bytes.fromhex(require_cluster(disk, node.folder.root).hash_salt))
     placement = read_rings(disk, node.storage.rings).placement()
@@ -65,7 +65,8 @@ def test_device_comes_and_goes_unnoticed(cluster: RunningCluster) -> None:
     assert preview["folder"] == str(second.storage.device(device))
     # While a copied file is being packed, its bytes exist twice.
     wait_for(lambda: not any(second.storage.device(device).glob("payload/??/*")))
-    received = Counter(one for _, one in placed_copies(second) - before)  # by old devices, too
+    received = Counter(one for _, one in placed_copies(second) - before)
+    assert received[device]  # old devices receive a few partitions too
     assert preview["moved_bytes"] == pytest.approx(received.total() * SIZE_BYTES, rel=0.01)
     assert payload_bytes(second, device) == pytest.approx(received[device] * SIZE_BYTES, rel=0.01)
     assert f"disk-{device}" in names(second)

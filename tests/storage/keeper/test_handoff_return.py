@@ -147,7 +147,8 @@ async def test_a_damaged_handoff_does_not_replace_an_acknowledged_object(away):
         assert intact >= 2
 
 
-async def test_a_newcomer_drops_an_obsolete_record_that_is_damaged(monkeypatch):
+@pytest.mark.parametrize("is_newcomer", [True, False])
+async def test_an_obsolete_record_is_dropped_even_if_it_is_damaged(monkeypatch, is_newcomer):
     """It does not count in digests. Kept, it would be reported as lost for ever."""
     async with memory_store(devices=4, replicas=3) as env:
         replicas = {number: device.replica for number, device in env.devices.items()}
@@ -161,9 +162,16 @@ async def test_a_newcomer_drops_an_obsolete_record_that_is_damaged(monkeypatch):
             for number in (1, 2, 3):
                 await replicas[number].take([deleted], 5.0)
         pass_time(env, 200)
-        newcomers = [() if 0 in some else (0,) for some in env.placement.voters_of_objects(0)]
-        monkeypatch.setattr(env.placement, "newcomers_of_objects", lambda _: newcomers)
         monkeypatch.setattr("storage.replicator.handoff_return.DAMAGES_A_ROUND", 2)
         back = HandoffReturn(env.placement, replicas, replicas[0], free_duty(env.world.clock))
-        assert await back.drop_obsolete(ObsoleteRecords(env.world.clock, 100))
-        assert [one for one in hashes if 0 not in await holders(env, one)] == hashes[1:3]
+        obsolete = ObsoleteRecords(env.world.clock, 100)
+        if is_newcomer:
+            newcomers = [() if 0 in some else (0,) for some in env.placement.voters_of_objects(0)]
+            monkeypatch.setattr(env.placement, "newcomers_of_objects", lambda _: newcomers)
+            assert await back.drop_obsolete(obsolete)
+        else:
+            await back.run_once(obsolete)
+        assert [one for one in hashes if not await holders(env, one)] == hashes[1:3]
+        assert await holders(env, hashes[0]) >= {1, 2, 3}
+        if is_newcomer:
+            assert await holders(env, hashes[0]) == await holders(env, hashes[3]) == {0, 1, 2, 3}
