@@ -170,6 +170,10 @@ async def test_an_obsolete_record_is_dropped_even_if_it_is_damaged(monkeypatch, 
             monkeypatch.setattr(env.placement, "newcomers_of_objects", lambda _: newcomers)
             assert await back.drop_obsolete(obsolete)
         else:
+            replicas[1].failed = "away"  # it might still hold them
+            await back.run_once(obsolete)
+            replicas[1].failed = None
+            assert [await holders(env, one) for one in hashes[1:3]] == [{0}, {0}]
             await back.run_once(obsolete)
         assert [one for one in hashes if not await holders(env, one)] == hashes[1:3]
         assert await holders(env, hashes[0]) >= {1, 2, 3}
