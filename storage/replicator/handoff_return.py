@@ -18,8 +18,8 @@ from storage.device.comparison import (
     BUNDLE_NAMES_MAX,
     NAMES_MAX,
     Copy,
+    in_mask,
     range_of,
-    ranges_in,
     ranges_mask,
 )
 from storage.duties.copying import copy_record
@@ -99,6 +99,7 @@ class HandoffReturn:
                 with isolate(item, ReplicaFailedError) as attempt:
                     await self._return_ranges(policy, ranges, owners, obsolete, report)
                 report.foreign += attempt.has_failed
+            # Digests omit damaged records, so the loop above can miss their ranges.
             if obsolete and (damaged := await self._find_damaged_ranges(policy, foreign)):
                 with isolate(f"the damaged handoffs of policy {policy}", ReplicaFailedError):
                     await self._drop_in_ranges(policy, damaged, obsolete, needs_all=True)
@@ -136,12 +137,14 @@ class HandoffReturn:
 
     async def _find_damaged_ranges(self, policy: int, mask: bytes) -> set[int]:
         """Return the ranges in a mask that have damaged records, which no digest reveals."""
+        if not any(mask):
+            return set()
         locate = subrange_of if len(mask) > RANGES_SIZE_BYTES else range_of
         ranges, after = set[int](), b""
         while page := await self._local.read(reads.DAMAGES, after, DAMAGES_A_ROUND):
             ranges.update(locate(one.name_hash) for one in page if one.policy == policy)
             after = page[-1].key
-        return ranges.intersection(ranges_in(mask, 0)) if ranges else ranges
+        return {one for one in ranges if in_mask(mask, one)}
 
     async def _unconfirmed(self, policy: int, mask: bytes) -> list[int]:
         """Return the ranges in which the device has records, and no voter has just the same."""

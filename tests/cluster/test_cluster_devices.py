@@ -65,8 +65,9 @@ def test_device_comes_and_goes_unnoticed(cluster: RunningCluster) -> None:
     assert preview["folder"] == str(second.storage.device(device))
     # While a copied file is being packed, its bytes exist twice.
     wait_for(lambda: not any(second.storage.device(device).glob("payload/??/*")))
+    # Old devices receive a few partitions too.
     received = Counter(one for _, one in placed_copies(second) - before)
-    assert received[device]  # old devices receive a few partitions too
+    assert received[device]
     assert preview["moved_bytes"] == pytest.approx(received.total() * SIZE_BYTES, rel=0.01)
     assert payload_bytes(second, device) == pytest.approx(received[device] * SIZE_BYTES, rel=0.01)
     assert f"disk-{device}" in names(second)

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import pytest
 
+from storage.device.comparison import range_of, ranges_mask
 from storage.duties.copying import copy_record
 from storage.duties.duty import free_duty
 from storage.model.mutation import WithdrawObject
 from storage.model.object import object_prefix
+from storage.model.sums import RANGES, SUBRANGES, range_numbers, subrange_of
 from storage.proxy.payloads.copying import set_aside
 from storage.replica import reads
 from storage.replicator.handoff_return import HandoffReturn
@@ -176,6 +178,27 @@ async def test_an_obsolete_record_is_dropped_even_if_it_is_damaged(monkeypatch, 
             assert [await holders(env, one) for one in hashes[1:3]] == [{0}, {0}]
             await back.run_once(obsolete)
         assert [one for one in hashes if not await holders(env, one)] == hashes[1:3]
-        assert await holders(env, hashes[0]) >= {1, 2, 3}
+        assert await holders(env, hashes[0]) == {0, 1, 2, 3}  # damaged, but not obsolete
         if is_newcomer:
-            assert await holders(env, hashes[0]) == await holders(env, hashes[3]) == {0, 1, 2, 3}
+            assert await holders(env, hashes[3]) == {0, 1, 2, 3}
+
+
+@pytest.mark.parametrize(("partitions", "locate"), [(RANGES, range_of), (SUBRANGES, subrange_of)])
+async def test_damaged_ranges_are_found_on_whole_and_split_rings(monkeypatch, partitions, locate):
+    monkeypatch.setattr("storage.replicator.handoff_return.DAMAGES_A_ROUND", 1)
+    async with memory_store(devices=4, replicas=3) as env:
+        local, hashes = env.devices[0].replica, sorted(await hand_off(env))
+        _, copies = await local.read(reads.BUNDLE, 0, hashes[:2])
+        for copy in copies:
+            rot(env, 0, copy.record.payload_id)
+            await set_aside(local, object_prefix(0, copy.name_hash), copy.record.write_id)
+        back = HandoffReturn(env.placement, {0: local}, local, free_duty(env.world.clock))
+
+        async def find(numbers, policy=0):
+            return await back._find_damaged_ranges(policy, ranges_mask(iter(numbers)))
+
+        first, second = map(locate, hashes[:2])
+        assert await find(range_numbers(partitions)) == {first, second}
+        assert await find([first ^ 1, second]) == {second}  # if split, a sibling subrange
+        assert await find(range_numbers(partitions), policy=1) == set()
+        assert await find([]) == set()
