@@ -271,12 +271,8 @@ class Replicator:
 
         async def pull(name_hash: bytes) -> None:
             item = f"listing {name_hash.hex()} of device {peer.number}"
-            with isolate(item, ReplicaFailedError) as attempt, self._epochs.request():
-                rows = await self._rows.bring(
-                    peer, kind, name_hash, lambda at: self._is_settled(at, report)
-                )
-                report.rows_pulled += rows.brought
-                report.records_failed += rows.failed
+            with isolate(item, ReplicaFailedError) as attempt:
+                await self._pull_rows(peer, report, kind, name_hash)
             report.records_failed += attempt.has_failed
 
         mask, after = ranges_mask(iter(differing)), b""
@@ -289,3 +285,22 @@ class Replicator:
             if len(page) < COLLECTIONS_MAX:
                 return
             after = page[-1].name_hash
+
+    async def _pull_rows(
+        self, peer: Replica, report: ReplicationReport, kind: Collections, name_hash: bytes
+    ) -> None:
+        """Copy one listing. A ring change restarts the request, so as not to wait for all of it."""
+
+        def is_outdated() -> bool:
+            return epoch != self._epochs.current
+
+        while True:
+            epoch = self._epochs.current
+            with self._epochs.request():
+                rows = await self._rows.bring(
+                    peer, kind, name_hash, lambda at: self._is_settled(at, report), is_outdated
+                )
+            report.rows_pulled += rows.brought
+            if not is_outdated():
+                report.records_failed += rows.failed
+                return

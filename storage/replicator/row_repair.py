@@ -37,6 +37,8 @@ from storage.writer.client import COMMIT_DEADLINE_S, CommitUnknownError, DeviceU
 GROUP_ROWS_MAX = 256
 RANGES_AT_ONCE = 4
 """For all collections together. More would queue up ahead of the peer's clients."""
+RELISTS_AT_ONCE = 4
+"""For all collections together. Each takes several round trips."""
 ROW_SIZE_BYTES = 256  # an estimate
 SPLIT_GRACE_MS = 3_600_000
 """How long a first split postpones repairs; it may be paused, or wait for a full device."""
@@ -67,6 +69,7 @@ class _Collection(NamedTuple):
         others: the other voters of the collection, without the peer and the device.
         container: the container that the rows belong to; None for an account.
         is_settled: tells, for a row's timestamp, whether it is too old to be taken back.
+        is_interrupted: tells whether to stop.
         report: collects the result.
         is_arriving: whether a change of the rings is adding the device to the collection's voters.
     """
@@ -76,6 +79,7 @@ class _Collection(NamedTuple):
     owner: Owner
     container: ContainerRecord | None
     is_settled: Callable[[bytes], bool]
+    is_interrupted: Callable[[], bool]
     report: RowReport
     is_arriving: bool
 
@@ -126,6 +130,7 @@ class RowRepair:
         self._latencies = store.records.context.voters.latencies.listings
         self._filling = Filling(local, duty)
         self._ranges = trio.CapacityLimiter(RANGES_AT_ONCE)
+        self._relists = trio.CapacityLimiter(RELISTS_AT_ONCE)
 
     async def bring(
         self,
@@ -133,6 +138,7 @@ class RowRepair:
         kind: Collections,
         name_hash: bytes,
         is_settled: Callable[[bytes], bool],
+        is_interrupted: Callable[[], bool] = lambda: False,
     ) -> RowReport:
         """Copy a collection as a majority knows it to the device, with the rows that a peer has.
 
@@ -142,6 +148,8 @@ class RowRepair:
         Args:
             peer: holds the collection.
             is_settled: tells, for a row's timestamp, whether it is too old to be taken back.
+            is_interrupted: ends the copy early, which the report does not show. Another call
+                continues it.
 
         Raises:
             UnavailableError: no majority can say what the collection is.
@@ -154,7 +162,7 @@ class RowRepair:
             self._replicas[one] for one in voters if one not in (peer.number, self._local.number)
         ]
         arrivals = self._placement.arrivals_of_collections(kind)[range_of(name_hash)]
-        rest = is_settled, report, self._local.number in arrivals
+        rest = is_settled, is_interrupted, report, self._local.number in arrivals
         is_peer_enough = not (others or self._local.is_filled)
         if is_account:
             account = None if is_peer_enough else await self._store.accounts.newest(name_hash)
@@ -187,12 +195,13 @@ class RowRepair:
 
         async def bring_range(differing: _Difference) -> None:
             async with self._ranges:
-                await self._bring_range(rows, differing)
+                if not rows.is_interrupted():
+                    await self._bring_range(rows, differing)
 
         if await self._catches_up(rows):
             return
         start: bytes | None = b""
-        while start is not None:
+        while start is not None and not rows.is_interrupted():
             if start and await self._is_being_split(rows):
                 return
             async with self._ranges:
@@ -281,11 +290,13 @@ class RowRepair:
                 lacking = {name: row for name, row in lacking.items() if name not in alone}
         asks = [PutRow(*rows.owner, name.decode(), row) for name, row in lacking.items()]
         for at in range(0, len(asks), GROUP_ROWS_MAX):
+            if rows.is_interrupted():
+                return
             group = asks[at : at + GROUP_ROWS_MAX]
             await self._duty.spend(len(group) * ROW_SIZE_BYTES, len(group))
             if any(one.status == Status.BARRED for one in await self._take(group)):
                 await self._release(rows)
-        rows.report.brought += len(asks)
+            rows.report.brought += len(group)
 
     async def _was_retired(self, owner: Owner) -> bool:
         """Return whether the rows were handed over to other shards since the comparison started."""
@@ -326,10 +337,14 @@ class RowRepair:
     ) -> None:
         """List names again as their objects' records say, so that a majority has their rows."""
         newest = max((row.timestamp for row in alone.values()), default=ZERO)
-        for object_name, written in names_listed(container, rows.owner.id, alone).items():
-            _ALONE.reached()
+        versions = names_listed(container, rows.owner.id, alone)
+
+        async def relist(name: str) -> None:
             try:
-                await self._store.relist(container, object_name, written, newest)
+                async with self._relists:
+                    if not rows.is_interrupted():
+                        _ALONE.reached()
+                        await self._store.relist(container, name, versions[name], newest)
             except StoreError as error:
                 log.info(
                     "cannot repair a listing row; will retry",
@@ -337,6 +352,8 @@ class RowRepair:
                     reason=str(error),
                 )
                 rows.report.failed += 1
+
+        await work_off(versions, relist, RELISTS_AT_ONCE)
 
     async def _release(self, rows: _Collection) -> None:
         """Let the device accept rows again: it had promised a deletion that never happened.

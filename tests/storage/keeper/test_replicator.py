@@ -18,13 +18,16 @@ from storage.model.mutation import (
     Promise,
     PutAccount,
     PutContainer,
+    PutRow,
     WithdrawObject,
     WithdrawRow,
 )
 from storage.model.object import Where, object_prefix
 from storage.model.sums import ring_key
 from storage.object import stretch
+from storage.placement.epochs import Epochs
 from storage.proxy.engine import Attributes, Versioning
+from storage.proxy.store import Store
 from storage.reaper.due import settle_due
 from storage.replica import reads
 from storage.replica.interface import ReplicaFailedError
@@ -39,11 +42,11 @@ LARGE = bytes(range(256)) * 1200  # in a file
 SMALL = b"few bytes"
 
 
-def replicator_of(env: MemoryStore, number: int) -> Replicator:
+def replicator_of(env: MemoryStore, number: int, epochs: Epochs | None = None) -> Replicator:
     duty = free_duty(env.world.clock)
     replicas = {one: device.replica for one, device in env.devices.items()}
     local = env.devices[number].replica
-    return Replicator(env.world, env.store, env.placement, replicas, local, duty, SETTLE_S)
+    return Replicator(env.world, env.store, env.placement, replicas, local, duty, SETTLE_S, epochs)
 
 
 async def put(env: MemoryStore, name: str, payload: bytes) -> None:
@@ -160,6 +163,46 @@ async def test_listings_share_the_limit_on_reads_of_rows(autojump_clock, monkeyp
         monkeypatch.setattr(LocalReplica, "read", scan_slowly)
         await replicator_of(env, 2).run_once()
     assert max(Counter(started_s).values()) == 2
+
+
+@pytest.mark.parametrize("holders", [[0], [0, 1]], ids=["relisted", "copied"])
+async def test_a_ring_change_does_not_wait_for_a_whole_listing(
+    autojump_clock, monkeypatch, holders
+):
+    """One device may have many rows alone: a new voter keeps those reclaimed during its fill."""
+
+    async def take_slowly(self, group, *arguments, take=LocalReplica.take):
+        await trio.sleep(1)
+        return await take(self, group, *arguments)
+
+    async def relist_slowly(*arguments, relist=Store.relist):
+        await trio.sleep(1)
+        await relist(*arguments)
+
+    async with memory_store(devices=3, replicas=3) as env:
+        await env.store.create_container("AUTH_a", "c", {})
+        await put(env, "o", SMALL)
+        container, epochs = await env.store.container("AUTH_a", "c"), Epochs()
+        await env.store.delete_object(container, "o")
+        deleted = await env.devices[0].replica.read(reads.ROW, container.id, "o")
+        owner = env.hasher("AUTH_a"), env.hasher("AUTH_a", "c"), container.id
+        names = [f"o{number}" for number in range(100)]
+        for number in holders:
+            await env.devices[number].replica.take([PutRow(*owner, n, deleted) for n in names], 5.0)
+        pass_time(env, 60)
+        monkeypatch.setattr("storage.replicator.row_repair.GROUP_ROWS_MAX", 4)
+        monkeypatch.setattr(LocalReplica, "take", take_slowly)
+        monkeypatch.setattr(Store, "relist", relist_slowly)
+        with trio.fail_after(40):  # relisting one name at a time takes 100 s
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(replicator_of(env, 2, epochs).run_once)
+                await trio.sleep(5.5)
+                epochs.enter(1, 0)
+                assert epochs.oldest == 0
+                await trio.sleep(1)
+                assert epochs.oldest == 1
+        for name in names:
+            assert (await env.devices[2].replica.read(reads.ROW, container.id, name)).deleted
 
 
 @pytest.mark.parametrize("payload", [SMALL, LARGE])
