@@ -37,6 +37,7 @@ from storage.model.imports import is_imported, source_version
 from storage.model.object import ObjectRecord
 from storage.model.timestamp import ZERO, milliseconds
 from storage.proxy.engine import Attributes
+from storage.proxy.policy_moves import read_again
 from storage.s3.attributes.tags import TAGS
 
 DELAYS_S: Final = (0.0, 0.5, 1.0, 2.0, 4.0, 8.0, 15.0)
@@ -183,11 +184,7 @@ class NameImporter:
         return True
 
     async def _container(self) -> ContainerRecord:
-        known = self._bucket.container
-        container = await self._store.recent_container(known.account, known.name)
-        if container is None or container.id != known.id:
-            raise ContainerMissingError(known.name)
-        return container.local
+        return (await read_again(self._store, self._bucket.container)).local
 
     async def _import_version(self, remote: ObjectRecord) -> str:
         container, name, version = await self._container(), remote.name, remote.version_id

@@ -504,11 +504,16 @@ class Store:
         """Write the rows of a name again; see `ListingRepair.relist`.
 
         Args:
-            container: the name's container, or the shard in which its rows are in doubt.
+            container: the name's container, or the shard in which its rows are in doubt. The record
+                may be from before a move, so the container's current one is used instead.
+                Nothing is done if the container was deleted.
         """
         if is_shard(container.name):
             root = await self.container(container.account, root_name(container.name))
             if root is None or not belongs_to(container.name, root):
                 return
-            container = root
-        await change_at_home(self._listing_repair.relist, container, name, versions, newest)
+        else:
+            root = await self.container(container.account, container.name)
+            if root is None or root.id != container.id:
+                return
+        await change_at_home(self._listing_repair.relist, root, name, versions, newest)

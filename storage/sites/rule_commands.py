@@ -19,7 +19,7 @@ from storage.auth.command_audit import open_command_audit
 from storage.importer.copier import Copier
 from storage.importer.source import SourceError
 from storage.model.container import ContainerRecord
-from storage.model.errors import StoreError
+from storage.model.errors import ContainerMissingError, StoreError
 from storage.model.object import ObjectRecord
 from storage.model.reserved import SYSTEM_ACCOUNT
 from storage.node.running import Running
@@ -113,7 +113,7 @@ class Check:
             counts = Counter[str]()
             try:
                 summary = await self._check(bucket, arn, rules, counts)
-            except (SourceError, ErrandBlockedError) as error:
+            except (SourceError, ErrandBlockedError, ContainerMissingError) as error:
                 summary = f"not finished: {error}"
                 failures += 1
             click.echo(printable(f"{bucket.name} and {arn}: {summary}"))

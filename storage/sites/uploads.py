@@ -10,6 +10,7 @@ from typing import Any
 from atoll.concurrency import gather
 from storage.importer.source import SourceError
 from storage.model.container import ContainerRecord
+from storage.model.errors import ContainerMissingError
 from storage.model.object import NULL_VERSION, ObjectRecord
 from storage.model.reserved import parts_of, uploads_of
 from storage.model.sites import Subject, is_following
@@ -20,6 +21,7 @@ from storage.proxy.multipart.multipart import Multipart
 from storage.proxy.multipart.part_reclaim import PartReclaimer
 from storage.proxy.multipart.parts import Parts, newest, upload_prefix
 from storage.proxy.multipart.uploads import Upload, UploadQuery, Uploads
+from storage.proxy.policy_moves import read_again
 from storage.proxy.system_containers import ensure_container
 from storage.sites.exports import Exports
 from storage.sites.protocol import PrimaryClient, state_of
@@ -55,10 +57,15 @@ class UploadCopy:
 
     async def run(self, accounts: Sequence[str]) -> None:
         """Copy the uploads of all buckets in some accounts."""
+
+        async def copy(subject: Subject) -> None:
+            with suppress(ContainerMissingError):  # the primary has deleted it meanwhile
+                await self._bucket(subject)
+
         token = is_following.set(True)
         try:
             listed = await collections(Exports(self._site, accounts))
-            await gather(self._bucket, [subject for subject, _ in listed if subject.container], 8)
+            await gather(copy, [subject for subject, _ in listed if subject.container], 8)
         finally:
             is_following.reset(token)
 
@@ -79,11 +86,13 @@ class UploadCopy:
                 await self._upload(bucket, upload, parts)
         for key, upload_id in ended:
             with self._site.request(), suppress(NoSuchUploadError):
+                bucket = await read_again(store, bucket)
                 await Multipart(store.world, store.clock, store).abort(bucket, key, upload_id)
 
     async def _upload(self, bucket: ContainerRecord, upload: Upload, names: Sequence[str]) -> None:
         store, account = self._store, bucket.account
         with self._site.request():
+            bucket = await read_again(store, bucket)
             if await PartReclaimer(store).composites_of(bucket, upload.key, upload.id):
                 return  # it was completed here earlier, and an object needs its parts
             await ensure_container(store, account, uploads_of(bucket.name), bucket.policy)
@@ -94,6 +103,7 @@ class UploadCopy:
         await gather(partial(self._part, parts), names, PARTS_AT_ONCE)
 
     async def _part(self, parts: ContainerRecord, name: str) -> None:
+        parts = await read_again(self._store, parts)
         stored = await self._store.trace_object(parts, name, NULL_VERSION)
         if stored is not None and stored.is_data:
             return

@@ -10,8 +10,10 @@ import trio
 from atoll.errors import OperatorError
 from atoll.features import FeatureUnavailableError, FixedFeatures
 from storage.importer import s3_source
+from storage.importer.survey import Verifier
 from storage.model.features import IMPORT_TOKENS
-from tests.storage.importer.migration import ADDRESS, BUCKET
+from tests.storage.importer.migration import ADDRESS, BUCKET, migration
+from tests.storage.proxy.moving_env import move_bucket
 
 _ENTRY = re.compile(rb"<Version>.*?</Version>|<DeleteMarker>.*?</DeleteMarker>")
 ORDERS = {
@@ -86,6 +88,19 @@ async def test_verification_compares_plain_gets(both, autojump_clock):
         target.endswith("/a") and respond(method, answer, b"else")
     )
     assert await both.differences() == [("a", "its content differs")]
+
+
+async def test_a_bucket_may_move_during_its_verification(autojump_clock, monkeypatch):
+    async def move_and_verify(*arguments, verify=Verifier.verify):
+        await move_bucket(both.target.memory, "AUTH_test", BUCKET, 1)
+        await verify(*arguments)
+
+    async with migration(policies=("old=1,default", "new=1")) as both:
+        await both.create(versioned=True)
+        await both.old.put("a", bytes(5000))
+        await both.run()
+        monkeypatch.setattr(Verifier, "verify", move_and_verify)
+        assert await both.differences() == []
 
 
 @pytest.mark.parametrize("always_unpacks", [False, True])

@@ -8,7 +8,7 @@ import storage.container.server
 from storage.duties.duty import free_duty
 from storage.model.container import ContainerRecord
 from storage.model.listing import Query
-from storage.model.mutation import Mutation, WithdrawRow
+from storage.model.mutation import Mutation, PutContainer, PutRow, WithdrawRow
 from storage.model.sums import TABLE, Sum, read_sum
 from storage.model.version_rows import VersionQuery
 from storage.placement.epochs import Epochs
@@ -19,6 +19,7 @@ from storage.replicator import collection_return
 from storage.replicator.collection_return import CollectionReturn
 from storage.writer.recount import count_sums
 from tests.storage.memory_store import BytesBody, MemoryStore, build_ring, memory_store
+from tests.storage.proxy.moving_env import ACCOUNT, CONTAINER, moving
 
 PLAIN = Attributes("text/plain", {}, {})
 NAMES = [f"o{number}" for number in range(8)]
@@ -140,3 +141,23 @@ async def test_a_row_that_only_the_one_who_left_has_is_listed_first() -> None:
         assert rows_on(env, left, container) > 0
         await forget(env, left)
         assert rows_on(env, left, container) == 0
+
+
+async def test_a_former_voter_that_missed_a_move_does_not_unlist_an_object(autojump_clock):
+    """Its own record of the container names the old policy, which no longer has the object."""
+    async with moving() as env:
+        memory, container = env.memory, await env.container()
+        await env.put("o", b"acknowledged")
+        owner = memory.hasher(ACCOUNT), memory.hasher(ACCOUNT, CONTAINER)
+        voters = memory.placement.container(owner[1])
+        left = min(memory.devices.keys() - set(voters))
+        await env.move("two")
+        row = await memory.devices[voters[0]].replica.read(reads.ROW, container.id, "o")
+        replica, newer = memory.devices[left].replica, row._replace(timestamp=memory.clock.now())
+        await replica.take([PutContainer(*owner, container, is_decided=True)], 5.0)
+        await replica.take([PutRow(*owner, container.id, "o", newer)], 5.0)  # never acknowledged
+        assert rows_on(memory, left, container)
+        for _ in range(2):
+            await forget(memory, left)
+            assert await env.names() == ["o"]
+        assert rows_on(memory, left, container) == 0

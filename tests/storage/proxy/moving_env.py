@@ -37,6 +37,16 @@ async def spend_nothing(_: int) -> None:
     await trio.lowlevel.checkpoint()
 
 
+async def move_bucket(memory: MemoryStore, account: str, name: str, policy: int) -> None:
+    """Move any container, without waiting for running requests."""
+    await give_order(memory.store, Order(account, name, policy))
+    replicas = {number: device.replica for number, device in memory.devices.items()}
+    await ContainerMover(
+        memory.store, memory.placement, replicas, Epochs(), lambda _: trio.sleep(0), spend_nothing
+    ).run_once()
+    assert await find_order(memory.store, account, name) is None
+
+
 @dataclass
 class Moving:
     """A container, and who moves it.

@@ -9,10 +9,11 @@ from storage.s3.replication.deferred import DeferredChanges
 from storage.s3.replication.parts import PartLimits
 from storage.s3.replication.replicator import Replicator
 from storage.s3.replication.targets import StoredTargets
-from storage.sites import equal_pages
+from storage.sites import equal_pages, rule_commands
 from storage.sites.resync import Resync
 from storage.sites.rule_commands import Check
 from tests.storage.importer.migration import Bucket
+from tests.storage.proxy.moving_env import move_bucket
 from tests.storage.s3.replication import conftest
 from tests.storage.s3.replication.replication_steps import (
     AWAY,
@@ -153,6 +154,42 @@ async def test_a_push_does_not_bury_a_newer_write(s3, tester, monkeypatch, autoj
     monkeypatch.setattr(Resync, "push", late_push)
     assert not await check(s3, "push")
     assert (await contents(tester, "copies"))[0][-1] == b"new"
+
+
+@pytest.mark.parametrize("s3", [{"policies": ("old=1,default", "new=1")}], indirect=True)
+@pytest.mark.parametrize(("direction", "copy"), [("push", b"newer"), ("pull", b"old")])
+async def test_a_bucket_may_move_during_a_resync(
+    s3, tester, monkeypatch, direction, copy, autojump_clock
+):
+    await replicate(tester, rule())
+    await Bucket(tester).put("a", b"old")
+    await settle(s3)
+    await Bucket(tester).put("a", b"newer")
+
+    async def list_and_move(store, list_rules=rule_commands._destinations):
+        found = await list_rules(store)
+        await move_bucket(s3.memory, "AUTH_test", "photos", 1)
+        return found
+
+    monkeypatch.setattr(rule_commands, "_destinations", list_and_move)
+    await check(s3, direction)
+    assert (await contents(tester, "photos"))[0][-1] == b"newer"
+    assert (await contents(tester, "copies"))[0][-1] == copy
+
+
+@pytest.mark.parametrize("s3", [{"policies": ("old=1,default", "new=1")}], indirect=True)
+async def test_a_push_fails_if_the_bucket_moves_meanwhile(s3, tester, monkeypatch, autojump_clock):
+    """Older versions would seem deleted, and only the delete marker would be sent."""
+    await replicate(tester, rule())
+    await Bucket(tester).put("a", b"old")
+    await Bucket(tester).call("DeleteObject", "a")
+
+    async def move_and_resend(*arguments, resend=Replicator.resend):
+        await move_bucket(s3.memory, "AUTH_test", "photos", 1)
+        await resend(*arguments)
+
+    monkeypatch.setattr(Replicator, "resend", move_and_resend)
+    assert not await check(s3, "push")
 
 
 async def test_equal_pages_hide_no_difference(s3, tester, monkeypatch, capsys, autojump_clock):

@@ -1,6 +1,7 @@
 """Following, switching and failing back destroy nothing, even if the other site has lost data."""
 
 import json
+from types import SimpleNamespace
 
 import pytest
 import trio
@@ -15,9 +16,11 @@ from storage.s3.encryption.keyring import Keyring
 from storage.s3.encryption.node_keys import install_keys
 from storage.s3.iam.store import DirectoryStore
 from storage.sites import exports, uploads
+from tests.storage.proxy.moving_env import move_bucket
 from tests.storage.s3.s3_harness import ApiError
 from tests.storage.sites import test_standby
 from tests.storage.sites.test_standby import CORS, CUSTOMER, assert_equal
+from tests.storage.sites.two_sites import two_sites
 
 pytestmark = pytest.mark.slow
 sites = test_standby.sites
@@ -121,6 +124,29 @@ async def test_multipart_uploads_continue_after_a_switch(sites, monkeypatch, aut
     assert await finish(a, "returning", returning) == b"b" * 1000 + b"end"
     assert not (await a.call("ListMultipartUploads")).get("Uploads")
     assert await a.get("kms") == bytes(1000) + b"end"
+
+
+async def test_a_bucket_may_move_while_its_uploads_are_copied(monkeypatch, autojump_clock):
+    """The primary still lists an upload that is complete here; its object must keep its parts."""
+    async with two_sites(policies=("old=1,default", "new=1")) as (a, b):
+        await a.call("CreateBucket")
+        upload = await start_upload(a, "key")
+        listed = (await a.call("ListParts", "key", **upload))["Parts"]
+        parts = [{name: part[name] for name in ("PartNumber", "ETag")} for part in listed]
+        await a.call("CompleteMultipartUpload", "key", MultipartUpload={"Parts": parts}, **upload)
+        await b.follow(a)
+        await b.operations.switch()
+        await a.follow(b)
+        pages = [[], [("key", upload["UploadId"], "", ("", {}, {}), "", [])]]
+
+        async def call(*_):
+            if pages[-1]:
+                await move_bucket(a.s3.memory, "AUTH_test", "photos", 1)
+            return pages.pop()
+
+        await uploads.UploadCopy(a.site, SimpleNamespace(call=call)).run(["AUTH_test"])
+        assert not pages
+        assert await a.get("key") == bytes(1000)
 
 
 async def test_a_switch_is_refused_during_an_import(sites, autojump_clock):

@@ -10,8 +10,8 @@ from tests.storage.s3.s3_harness import S3, Client, s3_api
 
 
 @pytest.fixture
-async def s3(nursery: trio.Nursery) -> AsyncIterator[S3]:
-    async with s3_api(SETTINGS) as api:
+async def s3(request: pytest.FixtureRequest, nursery: trio.Nursery) -> AsyncIterator[S3]:
+    async with s3_api(SETTINGS, **getattr(request, "param", {})) as api:
         nursery.start_soon(serve, api)
         yield api
 
