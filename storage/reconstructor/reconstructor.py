@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import math
 from bisect import bisect_left
-from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -41,12 +41,14 @@ from storage.writer.client import COMMIT_DEADLINE_S, CommitUnknownError, DeviceU
 
 PAGE = 512
 DEBTS_A_ROUND = 64
+LOOKUPS_PER_DEVICE = 4
 REPAIRS_PER_DEVICE = 4
 REPAIRS_MAX = 32
 """For the whole node. Each holds one segment in memory, and a file of each of its fragments."""
 _SETTLED = (Finding.WHOLE, Finding.DROPPED)
 _Coded = tuple[bytes, ObjectRecord]
 T = TypeVar("T")
+R = TypeVar("R")
 
 
 @dataclass(slots=True)
@@ -211,6 +213,21 @@ class Reconstructor:
             if now_s - since_s >= self._away_s_min
         }
 
+    async def _search(
+        self,
+        policy: Policy,
+        entries: list[tuple[bytes, T]],
+        find: Callable[[tuple[int, ...], list[tuple[bytes, T]]], Awaitable[list[R]]],
+    ) -> list[R]:
+        """Return the findings of all partitions; several at once, as each takes round trips."""
+        found: list[R] = []
+
+        async def search(partition: tuple[tuple[int, ...], list[tuple[bytes, T]]]) -> None:
+            found.extend(await find(*partition))
+
+        await work_off(_by_partition(self._placement, policy, entries), search, LOOKUPS_PER_DEVICE)
+        return found
+
     # Compare records with fragments.
 
     async def _sweep_records(
@@ -234,9 +251,7 @@ class Reconstructor:
                 if balance.range_of(prefix) in selected
                 and self._answers_for(policy, number, prefix)
             ]
-            short: list[_Coded] = []
-            for own, group in _by_partition(self._placement, policy, mine):
-                short += await self._find_short(policy, own, group)
+            short = await self._search(policy, mine, partial(self._find_short, policy))
             report.payloads += len(mine) - len(short)
             await work_off(short, partial(self._repair, report), REPAIRS_PER_DEVICE)
             reached = range_of(page.next[POLICY_SIZE_BYTES:]) if page.next else RANGES
@@ -301,16 +316,20 @@ class Reconstructor:
             report.count(finding)
             report.misplaced += finding is Finding.UNSETTLED and not is_own
 
+        async def find_strays(
+            own: tuple[int, ...], group: list[tuple[bytes, Fragment]]
+        ) -> list[tuple[Fragment, bool]]:
+            named, strays = await self._named(policy, group), []
+            for prefix, fragment in group:
+                is_own = own[fragment.number] == number
+                if not is_own or prefix + fragment.write_id not in named:
+                    strays.append((fragment, is_own))
+            return strays
+
         replica, seen = self._replicas[number], 0
         while True:
             page = await replica.read(reads.FRAGMENT_PAGE, policy.number, start, stop, PAGE)
-            strays = []
-            for own, group in _by_partition(self._placement, policy, _keyed(page)):
-                named = await self._named(policy, group)
-                for prefix, fragment in group:
-                    is_own = own[fragment.number] == number
-                    if not is_own or prefix + fragment.write_id not in named:
-                        strays.append((fragment, is_own))
+            strays = await self._search(policy, _keyed(page), find_strays)
             await work_off(strays, settle, REPAIRS_PER_DEVICE)
             seen += len(page)
             if len(page) < PAGE:

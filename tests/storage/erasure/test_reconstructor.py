@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import itertools
+from collections import Counter
 from functools import partial
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
@@ -15,7 +17,10 @@ from storage.model.fragments import map_of
 from storage.model.mutation import DropFragments, MarkFragmentDamaged, Status
 from storage.model.object import ObjectRecord
 from storage.proxy.engine import Versioning
+from storage.reconstructor.balance import Balance
+from storage.reconstructor.reconstructor import LOOKUPS_PER_DEVICE
 from storage.replica import reads
+from storage.replica.local import LocalReplica
 from tests.storage import memory_store
 from tests.storage.erasure.erasure_env import PLAIN, Coded, coded, some_bytes
 from tests.storage.erasure.reconstruction import AGE_S, AWAY_S, RESENT_S_MAX, Keeper
@@ -329,3 +334,26 @@ async def test_a_sweep_does_not_read_a_page_of_records_for_each_partition(monkey
         report = await Keeper(store).sweep()
     assert report.payloads == report.short == 100
     assert 100 <= len(records) < 1000
+
+
+@pytest.mark.parametrize(
+    "slow", [reads.FRAGMENT_PAGE, reads.CODED_PAGE], ids=["fragments", "records"]
+)
+async def test_a_sweep_looks_up_several_partitions_at_once(autojump_clock, monkeypatch, slow):
+    """A ring change waits for the sweep, which needs several round trips for each partition."""
+
+    async def read_slowly(self, kind, *arguments, read=LocalReplica.read):
+        if kind is slow:
+            started_s.append(trio.current_time())
+            await trio.sleep(1)
+        return await read(self, kind, *arguments)
+
+    started_s = []
+    async with coded() as store:
+        for name in map(str, range(60)):
+            await store.put(name, some_bytes(5000))
+        monkeypatch.setattr(Balance, "is_balanced", AsyncMock(return_value=False))
+        monkeypatch.setattr(LocalReplica, "read", read_slowly)
+        await Keeper(store).sweep()
+        at_once = max(Counter(started_s).values()) / len(store.memory.devices)
+        assert 1 < at_once <= LOOKUPS_PER_DEVICE
