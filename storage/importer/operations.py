@@ -316,7 +316,10 @@ class Operations:
                 for key in missing:
                     if await self.store.current_version(bucket.container.local, key) is None:
                         verifier.differs(Failure(name, key, "", "neither side has this key"))
-                await verifier.verify(bucket, settings)
+                try:
+                    await verifier.verify(bucket, settings)
+                except ContainerMissingError:
+                    verifier.differs(Failure(name, "", "", "the bucket is missing here"))
         return verifier.result
 
     async def cancel(self, job: Import) -> None:

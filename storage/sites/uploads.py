@@ -59,8 +59,11 @@ class UploadCopy:
         """Copy the uploads of all buckets in some accounts."""
 
         async def copy(subject: Subject) -> None:
-            with suppress(ContainerMissingError):  # the primary has deleted it meanwhile
+            try:
                 await self._bucket(subject)
+            except ContainerMissingError:  # harmless only if the bucket itself was deleted
+                if await self._store.container(*subject[:2]) is not None:
+                    raise
 
         token = is_following.set(True)
         try:

@@ -3,6 +3,7 @@
 import gzip
 import re
 from dataclasses import replace
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
@@ -11,6 +12,7 @@ from atoll.errors import OperatorError
 from atoll.features import FeatureUnavailableError, FixedFeatures
 from storage.importer import s3_source
 from storage.importer.survey import Verifier
+from storage.model.errors import ContainerMissingError
 from storage.model.features import IMPORT_TOKENS
 from tests.storage.importer.migration import ADDRESS, BUCKET, migration
 from tests.storage.proxy.moving_env import move_bucket
@@ -101,6 +103,15 @@ async def test_a_bucket_may_move_during_its_verification(autojump_clock, monkeyp
         await both.run()
         monkeypatch.setattr(Verifier, "verify", move_and_verify)
         assert await both.differences() == []
+
+
+async def test_a_bucket_may_be_deleted_during_its_verification(both, autojump_clock, monkeypatch):
+    await both.create()
+    await both.old.put("a")
+    await both.run()
+    deleted = AsyncMock(side_effect=ContainerMissingError(BUCKET))
+    monkeypatch.setattr("storage.importer.survey.read_again", deleted)
+    assert await both.differences() == [("", "the bucket is missing here")]
 
 
 @pytest.mark.parametrize("always_unpacks", [False, True])

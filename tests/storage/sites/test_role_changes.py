@@ -2,6 +2,7 @@
 
 import json
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
@@ -10,6 +11,7 @@ from atoll.errors import OperatorError
 from storage.auth.access_keys import AccessKeys
 from storage.auth.users_file import User
 from storage.model.container import IMPORT
+from storage.model.errors import ContainerMissingError
 from storage.model.mutation import UpdateChangeLog
 from storage.node.site_record import Role, SiteRecord, update_site
 from storage.s3.encryption.keyring import Keyring
@@ -147,6 +149,16 @@ async def test_a_bucket_may_move_while_its_uploads_are_copied(monkeypatch, autoj
         await uploads.UploadCopy(a.site, SimpleNamespace(call=call)).run(["AUTH_test"])
         assert not pages
         assert await a.get("key") == bytes(1000)
+
+
+async def test_a_switch_fails_if_parts_cannot_be_copied(sites, monkeypatch, autojump_clock):
+    a, b = sites
+    await start_upload(a, "key")
+    await b.follow(a)
+    monkeypatch.setattr(uploads.UploadCopy, "_part", AsyncMock(side_effect=ContainerMissingError))
+    with pytest.raises(ContainerMissingError):
+        await b.operations.switch()
+    assert (await a.operations.record()).is_writable
 
 
 async def test_a_switch_is_refused_during_an_import(sites, autojump_clock):
