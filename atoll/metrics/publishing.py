@@ -66,6 +66,17 @@ def read(folder: Path, metric: Metric) -> dict[Labels, float]:
     }
 
 
+def _create(path: Path) -> None:
+    """Create or replace a file atomically: a scrape fails on one that is empty or disappears."""
+    temporary = path.with_suffix(".new")
+    try:
+        with open(temporary, "wb", opener=open_shared) as file:
+            os.posix_fallocate(file.fileno(), 0, FILE_SIZE_BYTES)
+        temporary.replace(path)
+    finally:
+        temporary.unlink(missing_ok=True)
+
+
 class Publisher:
     """Copies a process's counts into its files.
 
@@ -86,10 +97,10 @@ class Publisher:
         Raises:
             OSError: the disk is full.
         """
-        (folder / f"gauge_sum_{process}.db").unlink(missing_ok=True)  # gauges start anew
         for kind in _FILE_KINDS:
-            with open(folder / f"{kind}_{process}.db", "ab", opener=open_shared) as file:
-                os.posix_fallocate(file.fileno(), 0, FILE_SIZE_BYTES)
+            path = folder / f"{kind}_{process}.db"
+            if kind == "gauge_sum" or not path.exists():  # gauges start anew
+                _create(path)
         os.environ["PROMETHEUS_MULTIPROC_DIR"] = str(folder)
         from prometheus_client.values import MultiProcessValue
 

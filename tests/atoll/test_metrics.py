@@ -1,8 +1,10 @@
 """From counting to Prometheus text."""
 
+import errno
 import itertools
 import os
 from collections.abc import Callable, Iterator
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
@@ -78,6 +80,22 @@ def test_restarted_process_counts_on_but_forgets_its_gauges(publish: Make, tmp_p
     _, publisher = publish("disk-0")
     publisher.publish()
     assert lines_of(tmp_path) == ['atoll_x_requests_total{method="GET"} 8.0']
+
+
+@pytest.mark.parametrize("is_full", [False, True])
+def test_a_scrape_never_finds_an_empty_file(publish: Make, tmp_path: Path, monkeypatch, is_full):
+    def scrape_and_allocate(*arguments, allocate=os.posix_fallocate):
+        assert lines_of(tmp_path) == []
+        if is_full:
+            raise OSError(errno.ENOSPC, "full")
+        allocate(*arguments)
+
+    publish("disk-0")
+    monkeypatch.setattr(os, "posix_fallocate", scrape_and_allocate)
+    for process in ("disk-0", "disk-1"):
+        with pytest.raises(OSError, match="full") if is_full else nullcontext():
+            publish(process)
+    assert lines_of(tmp_path) == []
 
 
 def test_clear_forgets_the_former_run(publish: Make, tmp_path: Path) -> None:
