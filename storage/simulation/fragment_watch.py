@@ -23,11 +23,15 @@ class FragmentWatch:
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         self._holders: defaultdict[bytes, set[int]] = defaultdict(set)
+        self._removed: defaultdict[tuple[int, bytes], set[bytes]] = defaultdict(set)
 
     def check(self, device: int, changes: Sequence[Change]) -> None:
         """Check the changes that a device is about to commit; raises ViolationError."""
         for table, key, value in changes:
-            if table == TABLE and value is not None:
+            if table == "objects":
+                removed = self._removed[device, key[:PREFIX_SIZE_BYTES]]
+                (removed.add if value is None else removed.discard)(key)
+            elif table == TABLE and value is not None:
                 self._holders[key].add(device)
             elif table == TABLE:
                 self._holders[key].discard(device)
@@ -43,8 +47,13 @@ class FragmentWatch:
                 with index.snapshot() as snapshot:
                     if number != device and snapshot.get(TABLE, key) is not None:
                         return False  # its deletion there failed, or the device was set back
+                    removed = self._removed[number, prefix]
+                    if number != device and any(snapshot.get("objects", one) for one in removed):
+                        continue  # it was set back to before the record's removal
                     records = read_records(snapshot, prefix)
-                if any(one.is_visible and one.payload_id == payload_id for one in records):
+                refers = any(one.is_visible and one.payload_id == payload_id for one in records)
+                # A device without a vote may have copied a deleted record from a lagging peer.
+                if refers and machine.folder(number).is_filled():
                     referrers.add(number)
         if not referrers:
             return False
