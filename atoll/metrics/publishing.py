@@ -73,8 +73,10 @@ def _create(path: Path) -> None:
         with open(temporary, "wb", opener=open_shared) as file:
             os.posix_fallocate(file.fileno(), 0, FILE_SIZE_BYTES)
         temporary.replace(path)
-    finally:
+    except OSError:
         temporary.unlink(missing_ok=True)
+        path.unlink(missing_ok=True)  # or a dead process's gauges would look current
+        raise
 
 
 class Publisher:

@@ -6,6 +6,7 @@ import os
 from collections.abc import Callable, Iterator
 from contextlib import nullcontext
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from hypothesis import given
@@ -95,6 +96,16 @@ def test_a_scrape_never_finds_an_empty_file(publish: Make, tmp_path: Path, monke
     for process in ("disk-0", "disk-1"):
         with pytest.raises(OSError, match="full") if is_full else nullcontext():
             publish(process)
+    assert lines_of(tmp_path) == []
+
+
+def test_a_restart_on_a_full_disk_leaves_no_gauges(publish: Make, tmp_path: Path, monkeypatch):
+    metrics, publisher = publish("disk-0")
+    metrics.gauge(OPEN)[()] = 9
+    publisher.publish()
+    monkeypatch.setattr(os, "posix_fallocate", Mock(side_effect=OSError(errno.ENOSPC, "full")))
+    with pytest.raises(OSError, match="full"):
+        publish("disk-0")
     assert lines_of(tmp_path) == []
 
 
