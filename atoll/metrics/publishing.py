@@ -75,7 +75,6 @@ def _create(path: Path) -> None:
         temporary.replace(path)
     except OSError:
         temporary.unlink(missing_ok=True)
-        path.unlink(missing_ok=True)  # or a dead process's gauges would look current
         raise
 
 
@@ -102,7 +101,11 @@ class Publisher:
         for kind in _FILE_KINDS:
             path = folder / f"{kind}_{process}.db"
             if kind == "gauge_sum" or not path.exists():  # gauges start anew
-                _create(path)
+                try:
+                    _create(path)
+                except OSError:  # a dead process's gauges use the space, and would look current
+                    path.unlink(missing_ok=True)
+                    _create(path)
         os.environ["PROMETHEUS_MULTIPROC_DIR"] = str(folder)
         from prometheus_client.values import MultiProcessValue
 

@@ -109,6 +109,20 @@ def test_a_restart_on_a_full_disk_leaves_no_gauges(publish: Make, tmp_path: Path
     assert lines_of(tmp_path) == []
 
 
+def test_a_restart_on_a_full_disk_reuses_its_space(publish: Make, tmp_path: Path, monkeypatch):
+    def allocate_if_freed(*arguments, allocate=os.posix_fallocate):
+        if (tmp_path / "gauge_sum_disk-0.db").exists():
+            raise OSError(errno.ENOSPC, "full")
+        allocate(*arguments)
+
+    publish("disk-0")
+    monkeypatch.setattr(os, "posix_fallocate", allocate_if_freed)
+    metrics, publisher = publish("disk-0")
+    metrics.gauge(OPEN)[()] = 9
+    publisher.publish()
+    assert [line.split()[-1] for line in lines_of(tmp_path)] == ["9.0"]
+
+
 def test_clear_forgets_the_former_run(publish: Make, tmp_path: Path) -> None:
     metrics, publisher = publish("disk-0")
     metrics.counter(REQUESTS)["GET",] += 4
