@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
 
 import trio
@@ -21,6 +22,7 @@ from storage.device.journal import Change
 from storage.model.index import IndexFailedError, IndexFullError, IndexInDoubtError
 from storage.simulation.process import Process, ProcessDiedError
 
+_CommitCheck = Callable[[int, list[Change]], AbstractContextManager[None]]
 DEVICE_KINDS = (
     "disk process dies at a step",
     "disk process is killed",
@@ -119,7 +121,7 @@ class FaultInjector:
         slow_s: how much longer blocking work takes on some devices, even while it is quiet.
         cut_power: cuts the power of a process's machine; set by the simulation.
         writer_step: may cause further faults in disk processes; set by the simulation.
-        check_commit: checks the changes of a device before their commit; set by the simulation.
+        check_commit: returns a context that checks a device's commit; set by the simulation.
     """
 
     def __init__(self, random: Random, devices: int, note: Callable[[str, str], None]) -> None:
@@ -130,7 +132,7 @@ class FaultInjector:
         self.kinds |= {kind for kind, general in special.items() if general in self.kinds}
         self.counts = Counter(dict.fromkeys((*KINDS, *special), 0))
         self.writer_step: Callable[[Process, str, Path], None] = lambda *_: None
-        self.check_commit: Callable[[int, list[Change]], None] = lambda *_: None
+        self.check_commit: _CommitCheck = lambda *_: nullcontext()
         self.is_quiet = True
         self.slow_s: dict[int, float] = {}
         self._troubles = dict.fromkeys(range(devices), "")

@@ -6,7 +6,8 @@ Parity hides such a deletion from clients, and the reconstructor repairs it befo
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 
 from storage.device.journal import Change
 from storage.model.fragments import TABLE
@@ -25,18 +26,21 @@ class FragmentWatch:
         self._holders: defaultdict[bytes, set[int]] = defaultdict(set)
         self._removed: defaultdict[tuple[int, bytes], set[bytes]] = defaultdict(set)
 
-    def check(self, device: int, changes: Sequence[Change]) -> None:
-        """Check the changes that a device is about to commit; raises ViolationError."""
+    @contextmanager
+    def check(self, device: int, changes: Sequence[Change]) -> Iterator[None]:
+        """Check the changes that a device commits in this context; raises ViolationError."""
         for table, key, value in changes:
-            if table == "objects":
-                removed = self._removed[device, key[:PREFIX_SIZE_BYTES]]
-                (removed.add if value is None else removed.discard)(key)
-            elif table == TABLE and value is not None:
+            if table == TABLE and value is not None:
                 self._holders[key].add(device)
             elif table == TABLE:
                 self._holders[key].discard(device)
                 is_safe = self._holders[key] or not self._is_needed(device, key)
                 expect(is_safe, f"device {device} deletes the last copy of fragment {key.hex()}")
+        yield
+        for table, key, value in changes:  # not reached if the commit fails
+            if table == "objects":
+                removed = self._removed[device, key[:PREFIX_SIZE_BYTES]]
+                (removed.add if value is None else removed.discard)(key)
 
     def _is_needed(self, device: int, key: bytes) -> bool:
         """Return whether a majority refers to a fragment that no other device has."""

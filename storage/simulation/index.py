@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import AbstractContextManager, closing
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple, Self, cast
@@ -32,7 +32,7 @@ _SLOTS = range(2, 6)
 """Enough for the states of both meta pages, a checkpoint, and the next commit."""
 _META = struct.Struct("=16xII16xI84xQQQ")
 _TOKEN = struct.Struct("=Q")
-_Check = Callable[[list[Change]], None]
+_Check = Callable[[list[Change]], AbstractContextManager[None]]
 
 
 class _Meta(NamedTuple):
@@ -253,8 +253,8 @@ class _Batch(MemorySnapshot):
 
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         if error is None and self._changes:
-            self._check_commit(self._changes)
-            self._checkpoints.commit(self._transaction, self._changes)
+            with self._check_commit(self._changes):
+                self._checkpoints.commit(self._transaction, self._changes)
 
     def put(self, table: str, key: bytes, value: bytes) -> None:
         self._transaction.put(key, value, db=table)

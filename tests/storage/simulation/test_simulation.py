@@ -217,6 +217,8 @@ def test_a_planted_bug_is_found(bug: str) -> None:
         found = next((report.violation for report in reports if report.violation), "")
     assert found
     assert "planted.py" not in found, "the patch itself fails: it was made for other code"
+    if bug == "cleared-target":  # parity hides it from all other checks
+        assert "deletes the last copy of fragment" in found
 
 
 @pytest.mark.slow
