@@ -77,6 +77,8 @@ def run(soak: Soak, names: list[str], duration_s: float) -> None:
         is_first = False
     with soak.tasks.paused("monitor"):
         soak.observe()
+    with monitor.phase("time limits"):
+        monitor.check_overruns()
 
 
 def save_status(cluster: Primary, path: Path) -> None:

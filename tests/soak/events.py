@@ -21,6 +21,9 @@ from tests.soak.sites import NODES, PATIENCE_S, command
 from tests.soak.soak import OFFSITE, Soak
 from tests.soak.volumes import Guest
 
+STUCK_S = 3 * PATIENCE_S
+"""A slow ring change fails the run at its end, so that it hides no worse fault."""
+
 
 def kill_node(soak: Soak) -> None:
     node = soak.victim()
@@ -151,7 +154,8 @@ def _move_processes(pids: list, group: Path) -> None:
 
 def _change_device(soak: Soak, node: Node, *arguments: object) -> None:
     _wait_for_rings(soak)
-    report(command(node, "device", *arguments, "--timeout", PATIENCE_S - 30))
+    with soak.monitor.limited(f"device {arguments[0]}", PATIENCE_S - 30):
+        report(command(node, "device", *arguments, "--timeout", STUCK_S - 30, patience_s=STUCK_S))
 
 
 def _wait_for_rings(soak: Soak) -> None:
@@ -161,7 +165,8 @@ def _wait_for_rings(soak: Soak) -> None:
         if (stage := soak.cluster.rings().file.stage) is not Stage.REST:
             raise Unavailable(f"the ring change is at {stage.name}")
 
-    retry(check, deadline_s=PATIENCE_S)
+    with soak.monitor.limited("a ring change", PATIENCE_S):
+        retry(check, deadline_s=STUCK_S)
 
 
 EVENTS = {

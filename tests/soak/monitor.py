@@ -30,6 +30,7 @@ class Monitor:
         series: times and values, by kind and name. Each life of a process has its own.
         phases: the start and name of each.
         logged: how often the current release logged each event.
+        overruns: what exceeded its time limit; the run fails at its end if there are any.
         pulled: the folder of the disk that is being replaced, if any.
         is_steady: whether the disks are filled, and no event distorts their usage.
     """
@@ -38,6 +39,7 @@ class Monitor:
         self.series = {kind: defaultdict(list) for kind in (*TOLERANCES, *_ONLY_PLOTTED)}
         self.phases: list[tuple[float, str]] = []
         self.logged: Counter[str] = Counter()
+        self.overruns: list[str] = []
         self.is_steady = False
         self.pulled = ""
         self._start_s = time.monotonic()
@@ -53,6 +55,18 @@ class Monitor:
         report(f"== {name}, at {self.now_s():.0f} s")
         yield
         self.is_steady = True
+
+    @contextmanager
+    def limited(self, name: str, limit_s: float) -> Iterator[None]:
+        start_s = self.now_s()
+        yield
+        if (duration_s := self.now_s() - start_s) > limit_s:
+            self.overruns.append(f"{name} took {duration_s:.0f} s, more than {limit_s} s")
+            report(self.overruns[-1])
+
+    def check_overruns(self) -> None:
+        if self.overruns:
+            raise Violation("; ".join(self.overruns))
 
     def record(self, kind: str, name: str, value: float) -> None:
         samples, tolerance = self.series[kind][name], TOLERANCES.get(kind)

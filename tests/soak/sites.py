@@ -39,10 +39,10 @@ SETTINGS = {
 }
 
 
-def command(node: RunningCloud, *arguments: object) -> str:
+def command(node: RunningCloud, *arguments: object, patience_s: float = PATIENCE_S) -> str:
     """Return the output of an `atoll` command that must succeed."""
     words = list(map(str, arguments))
-    done = node.atoll(*words, patience_s=PATIENCE_S)
+    done = node.atoll(*words, patience_s=patience_s)
     if done.returncode or "Traceback" in done.stderr:
         raise Violation(f"atoll {' '.join(words)}: {done.stdout} {done.stderr}")
     return done.stdout

@@ -99,6 +99,19 @@ def test_latency_is_judged_relative_to_the_speed_of_the_machine():
         time_requests(zip(events, (30, 30, 30, 30, 30), strict=True), (5, 5, 3.4, 2.5, 2))
 
 
+@pytest.mark.long
+def test_an_overrun_fails_the_run_at_its_end():
+    from tests.soak.monitor import Monitor
+
+    monitor, now_s = Monitor(), 0
+    monitor.now_s = lambda: now_s
+    for duration_s in (600, 601, 5):
+        with monitor.limited("a ring change", 600):
+            now_s += duration_s
+    with pytest.raises(Violation, match=r"^a ring change took 601 s, more than 600 s$"):
+        monitor.check_overruns()
+
+
 def contradictions(state, verdict, reasons):
     listed = [{"check": check, "message": message} for check, message in reasons.items()]
     return health.contradictions(state, {"verdict": verdict, "reasons": listed})
