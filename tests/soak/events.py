@@ -22,7 +22,8 @@ from tests.soak.soak import OFFSITE, Soak
 from tests.soak.volumes import Guest
 
 STUCK_S = 3 * PATIENCE_S
-"""A slow ring change fails the run at its end, so that it hides no worse fault."""
+"""A ring change this long ends the run at once. One that is only slow fails the run at its end, so
+that it hides no worse fault."""
 
 
 def kill_node(soak: Soak) -> None:
