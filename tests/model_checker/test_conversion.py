@@ -1,6 +1,7 @@
 """A cluster that 0.3.0 filled converts to packs while clients work and disk processes die."""
 
 import random
+from contextlib import suppress
 from functools import partial
 
 import pytest
@@ -102,7 +103,15 @@ def finish(cluster):
 
 
 def payload_files(cluster):
-    return set(cluster.site.folder.root.rglob("payload/??/*"))
+    """Return paths and times: a repair that races a transition can leave a new file at an old path.
+
+    Only the full pass of `storage.writer.leftover_sweep` removes such a file.
+    """
+    files = set()
+    for path in cluster.site.folder.root.rglob("payload/??/*"):
+        with suppress(FileNotFoundError):
+            files.add((path, path.stat().st_mtime_ns))
+    return files
 
 
 @pytest.mark.parametrize("seed", range(3))
@@ -123,6 +132,7 @@ def test_a_cluster_of_the_previous_release_converts_under_kills(tmp_path_factory
         for node in cluster.nodes:
             node.prefix = "env", f"PYTHONPATH={folder}", f"{INTERPRETED}=1"
         upgrade(cluster)
+        assert len(old_files & payload_files(cluster)) > 50
 
         def faults():
             yield from (no_fault, finish, partial(kill_node, seed % 3), Cluster.start_nodes)
