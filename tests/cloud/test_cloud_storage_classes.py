@@ -58,4 +58,5 @@ def test_objects_move_to_a_policy_that_was_added_later(cloud: RunningCloud) -> N
             assert after[name] == before[name]
         cold_bytes = swift.head("").headers["x-account-storage-policy-cold-bytes-used"]
         assert int(cold_bytes) >= len(keys) * len(BODY)  # the killed keeper may have left copies
-    atoll("fsck")
+    # A write that the kill interrupted may be on only some devices until the next replication pass.
+    wait_for(lambda: cloud.atoll("fsck").returncode == 0, patience_s=90)
