@@ -58,5 +58,13 @@ def test_objects_move_to_a_policy_that_was_added_later(cloud: RunningCloud) -> N
             assert after[name] == before[name]
         cold_bytes = swift.head("").headers["x-account-storage-policy-cold-bytes-used"]
         assert int(cold_bytes) >= len(keys) * len(BODY)  # the killed keeper may have left copies
-    # A write that the kill interrupted may be on only some devices until the next replication pass.
-    wait_for(lambda: cloud.atoll("fsck").returncode == 0, patience_s=90)
+
+    def is_whole() -> bool:
+        """A write that the kill interrupted may lack copies until the next replication pass."""
+        done = cloud.atoll("fsck", "--read-only")
+        assert done.returncode in (0, 1), done.stdout + done.stderr
+        assert " 0 payloads damaged" in done.stdout
+        return done.returncode == 0
+
+    wait_for(is_whole, patience_s=90)
+    assert not list(cloud.folder.root.rglob("quarantine/*"))

@@ -7,6 +7,9 @@ from functools import partial
 import pytest
 
 from atoll.compiled import INTERPRETED
+from atoll.world import real_world
+from storage.ledger.opened import open_below
+from storage.writer.leftovers import Leftovers
 from tests.cloud.running_cloud import ATOLL
 from tests.model_checker import devices, writes
 from tests.model_checker.buckets import Bucket
@@ -103,15 +106,23 @@ def finish(cluster):
 
 
 def payload_files(cluster):
-    """Return paths and times: a repair that races a transition can leave a new file at an old path.
-
-    Only the full pass of `storage.writer.leftover_sweep` removes such a file.
-    """
+    """Return the path and modification time of each file."""
     files = set()
     for path in cluster.site.folder.root.rglob("payload/??/*"):
         with suppress(FileNotFoundError):
             files.add((path, path.stat().st_mtime_ns))
     return files
+
+
+def check_only_leftovers(cluster, paths):
+    """A repair that races a transition can create an old path again, but no record names it."""
+    world = real_world()
+    with open_below(world, cluster.site.folder.root) as opened:
+        for device in opened.devices:
+            own = [path for path in paths if path.is_relative_to(device.payloads.root)]
+            leftovers = Leftovers(device.index, device.payloads, world, 0, remove=lambda _: None)
+            for path in own:
+                assert leftovers.check([bytes.fromhex(path.name)]) or not path.exists(), path
 
 
 @pytest.mark.parametrize("seed", range(3))
@@ -145,3 +156,4 @@ def test_a_cluster_of_the_previous_release_converts_under_kills(tmp_path_factory
         kills = {f"{trap}.{device}" for trap in TRAPS for device in range(len(cluster.nodes))}
         assert {path.name for path in traps.iterdir()} == kills
         assert not old_files & payload_files(cluster)
+        check_only_leftovers(cluster, [path for path, _ in old_files])
