@@ -44,6 +44,7 @@ from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError
 from atoll.failures import Failure
 from atoll.object_store import ObjectStore
+from atoll.registry import SERVICES, load
 from atoll.sealer import UnsealError
 from atoll.sql import DatabaseError, DatabaseSettings
 from atoll.sql.opening import FOLDER
@@ -134,6 +135,8 @@ async def restore(
             "the tables are in the database of database.url; restore them there, while no services "
             "run, and then run: atoll control renew"
         )
+    for _, path in SERVICES.values():
+        load(path)  # this blocks for seconds, in which the lease could not be renewed
     try:
         copy = None if before is None else await find_copy(site.repository(), before)
         if copy is not None:
