@@ -118,11 +118,13 @@ def check_only_leftovers(cluster, paths):
     """A repair that races a transition can create an old path again, but no record names it."""
     world = real_world()
     with open_below(world, cluster.site.folder.root) as opened:
+        assert not opened.reasons
         for device in opened.devices:
             own = [path for path in paths if path.is_relative_to(device.payloads.root)]
             leftovers = Leftovers(device.index, device.payloads, world, 0, remove=lambda _: None)
             for path in own:
                 assert leftovers.check([bytes.fromhex(path.name)]) or not path.exists(), path
+            assert not list(device.payloads.quarantine.glob("*"))
 
 
 @pytest.mark.parametrize("seed", range(3))
