@@ -13,6 +13,7 @@ from storage.duties.failures import WHOLE_DUTY, isolate
 from storage.duties.leader import is_leader
 from storage.model.reserved import DEFERRED_REPLICATION, SYSTEM_ACCOUNT
 from storage.node.node import Node
+from storage.s3.events.delivery import UNROUTED
 from storage.s3.replication.deferred import DeferredChanges
 from storage.s3.replication.replicator import LANE, Replicator
 from storage.s3.replication.targets import StoredTargets
@@ -20,6 +21,8 @@ from storage.s3.settings import S3Settings
 from storage.sites.lag import Lag
 
 INTERVAL_S_MAX: Final = 5.0
+_ANY_TARGET: Final = "bucket replication"
+"""The subject of a lag whose events have not been routed to a destination yet."""
 
 
 class RuleDuty:
@@ -67,11 +70,13 @@ class RuleDuty:
         """Return the lag, given `Delivery.status`; None if nothing is due."""
         now_s = wall_s(self._node.store.world.clock)
         queued = {name[len(LANE) :]: lane for name, lane in lanes.items() if name.startswith(LANE)}
+        if UNROUTED in lanes and self.replicator.has_targets:
+            queued[_ANY_TARGET] = lanes[UNROUTED]
         lags = [(lane["lag_s"], arn) for arn, lane in queued.items()]
         lags += [(now_s - oldest_s, arn) for arn, oldest_s in self._oldest_s.items()]
         if not lags:
             return None
         lag_s, arn = max(lags)
         backlog = self._deferred_count + sum(lane["waiting"] for lane in queued.values())
-        problem = "" if self.replicator.knows(arn) else "there is no such target"
-        return Lag("rules", arn, backlog, lag_s, problem)
+        is_known = arn == _ANY_TARGET or self.replicator.knows(arn)
+        return Lag("rules", arn, backlog, lag_s, "" if is_known else "there is no such target")

@@ -9,15 +9,17 @@ delivered once, unless a device was away at that time: it still has the event wh
 from __future__ import annotations
 
 from collections import OrderedDict, deque
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 from itertools import islice
+from typing import TypeVar
 
 import trio
 
 from atoll.log import get_logger
 from atoll.ticking import rest
+from atoll.together import together
 from atoll.world import World
 from storage.device.events import OwedEvent
 from storage.duties.failures import isolate
@@ -37,10 +39,18 @@ from storage.s3.events.track import Key, Task, Track
 from storage.writer.client import COMMIT_DEADLINE_S, CommitUnknownError, DeviceUnavailableError
 
 PAGE = 256
+ROUTED_AT_ONCE = 16
+"""Routing an event takes several round trips to other nodes."""
+UNROUTED = "unrouted"
+"""The name in `Delivery.status` for the events that have not reached a lane."""
 UNROUTED_MAX = 100_000
 SETTLED_KNOWN_MAX = 10_000
 _NS_PER_MS = 1_000_000
 log = get_logger(part="events")
+
+T = TypeVar("T")
+_Routes = dict[tuple[bytes, bytes], list[Errand] | Exception]
+"""The result of routing each event of a batch."""
 
 
 @dataclass(slots=True)
@@ -94,24 +104,33 @@ class Delivery:
         self._settled: dict[int, list[int]] = {number: [] for number in replicas}
         self._unrouted: OrderedDict[Key, deque[tuple[int, OwedEvent, Event]]] = OrderedDict()
         self._lanes: dict[str, dict[int, _Track]] = {}
+        self._intake: dict[int, deque[Event]] = {}
+        """For each device, the events that were read but not taken in yet."""
 
     def status(self) -> Mapping[str, object]:
         """Return for each lane the number of waiting errands, and how long the oldest one waits."""
-        return {
-            name: {
-                "waiting": sum(map(len, tracks.values())),
-                "lag_s": round(self._age_ms(_oldest(tracks)[1].event) / 1000, 1),
-            }
+        queues = {
+            name: (sum(map(len, tracks.values())), _oldest(tracks)[1].event)
             for name, tracks in self._lanes.items()
             if any(tracks.values())
+        }
+        unrouted = [event for waiting in self._unrouted.values() for _, _, event in waiting]
+        unrouted += [event for events in self._intake.values() for event in events]
+        if unrouted:
+            queues[UNROUTED] = len(unrouted), min(unrouted, key=lambda event: event.id)
+        return {
+            name: {"waiting": count, "lag_s": round(self._age_ms(oldest) / 1000, 1)}
+            for name, (count, oldest) in queues.items()
         }
 
     async def run(self, interval_s: float) -> None:
         """Deliver events until cancelled. On cancel: unfinished events stay in the queues."""
         async with trio.open_nursery() as nursery:
             while True:
-                for key in list(islice(self._unrouted, PAGE)):
-                    await self._route(key, nursery)
+                for keys in _batches(list(islice(self._unrouted, PAGE))):
+                    routes = await self._route_ahead(self._unrouted[key][0][2] for key in keys)
+                    for key in keys:
+                        await self._route(key, routes, nursery)
                 while await self.take_in(nursery):
                     await self.clear()
                 await self.clear()
@@ -124,34 +143,60 @@ class Delivery:
         is_more = False
         for device, replica in self._replicas.items():
             try:
-                page = await replica.read(reads.EVENTS, self._after[device], PAGE)
+                # The first event of the next page keeps the lag known until that page is read.
+                page = await replica.read(reads.EVENTS, self._after[device], PAGE + 1)
             except ReplicaFailedError:
+                self._intake.pop(device, None)
                 continue  # other devices hold the same events
-            sound = 0
             for owed in page:
                 if owed.event is None:
                     self._pass_over(device, owed.number)
-                    continue
-                key = owed.event.container_id, owed.event.name
-                self._unrouted.setdefault(key, deque()).append((device, owed, owed.event))
-                if len(self._unrouted[key]) == 1:
-                    await self._route(key, nursery)
-                self._after[device] = owed.number
-                sound += 1
-            is_more |= sound == PAGE
+            sound = [(owed, owed.event) for owed in page if owed.event is not None]
+            intake = self._intake[device] = deque(event for _, event in sound)
+            for batch in _batches(sound[:PAGE]):
+                routes = await self._route_ahead(
+                    event for _, event in batch if _object(event) not in self._unrouted
+                )
+                for owed, event in batch:
+                    key = _object(intake.popleft())
+                    self._unrouted.setdefault(key, deque()).append((device, owed, event))
+                    if len(self._unrouted[key]) == 1:
+                        await self._route(key, routes, nursery)
+                    self._after[device] = owed.number
+            is_more |= bool(intake)
         return is_more
 
-    async def _route(self, key: Key, nursery: trio.Nursery) -> None:
+    async def _route_ahead(self, events: Iterable[Event]) -> _Routes:
+        """Route new events concurrently; the caller then adds them to the lanes in their order."""
+        routes: _Routes = {}
+
+        async def route(event: Event) -> None:
+            try:
+                routes[_key(event)] = await self._errands(event, self._routers)
+            except Exception as error:  # `_take` raises it
+                routes[_key(event)] = error
+
+        async with together() as nursery:
+            for event in events:
+                if _key(event) not in self._known and _key(event) not in self._held:
+                    nursery.start_soon(route, event)
+        return routes
+
+    async def _errands(self, event: Event, routers: Sequence[Router]) -> list[Errand]:
+        with self._request():
+            return [errand for route in routers for errand in await route(event)]
+
+    async def _route(self, key: Key, routes: _Routes, nursery: trio.Nursery) -> None:
         """Add an object's events to the lanes. After a failure, the rest wait in their order."""
         waiting = self._unrouted[key]
         while waiting:
             device, owed, event = waiting[0]
             item = f"the events of {_path(event)}"
             with isolate(item) as attempt:
-                await self._take(device, owed, event, self._routers, nursery)
+                await self._take(device, owed, event, self._routers, routes, nursery)
             if attempt.has_failed and self._age_ms(event) > self._age_ms_max:
                 with isolate(item) as attempt:
-                    await self._take(device, owed, event, self._lasting, nursery)
+                    await self._take(device, owed, event, self._lasting, {}, nursery)
                     self._count("events_dropped", 1)
                     log.error("event dropped", bucket=event.container, object=event.name)
             if attempt.has_failed:
@@ -173,6 +218,7 @@ class Delivery:
         owed: OwedEvent,
         event: Event,
         routers: Sequence[Router],
+        routes: _Routes,
         nursery: trio.Nursery,
     ) -> None:
         key = _key(event)
@@ -183,9 +229,10 @@ class Delivery:
         is_new = held is None
         errands: list[Errand] = []
         if held is None:
-            with self._request():
-                for route in routers:
-                    errands += await route(event)
+            routed = routes.pop(key) if key in routes else await self._errands(event, routers)
+            if isinstance(routed, Exception):
+                raise routed
+            errands = routed
             held = self._held[key] = _Held(errands_left=len(errands))
         held.entries.append((device, owed.number))
         held.container_numbers[device] = owed.container_number
@@ -299,6 +346,14 @@ def _oldest(tracks: Mapping[int, _Track]) -> tuple[_Track, Task]:
     """Return the task of a lane that has waited the longest, with its track."""
     found = [(track, track.oldest) for track in tracks.values() if track]
     return min(found, key=lambda one: one[1].event.id)
+
+
+def _batches(items: list[T]) -> Iterator[list[T]]:
+    return (items[at : at + ROUTED_AT_ONCE] for at in range(0, len(items), ROUTED_AT_ONCE))
+
+
+def _object(event: Event) -> Key:
+    return event.container_id, event.name
 
 
 def _path(event: Event) -> str:

@@ -134,6 +134,11 @@ class Replicator:
         if arn not in self._tracks:
             raise ErrandBlockedError(f"there is no target {arn}")
 
+    @property
+    def has_targets(self) -> bool:
+        """Whether the operator has configured any destination."""
+        return bool(self._tracks)
+
     def knows(self, arn: str) -> bool:
         """Tell whether the operator has configured a destination."""
         return arn in self._tracks

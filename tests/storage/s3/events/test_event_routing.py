@@ -1,0 +1,120 @@
+"""Routing reads from other nodes, so it must not be sequential, and counts towards the lag."""
+
+from contextlib import nullcontext
+from functools import partial
+from types import SimpleNamespace
+
+import pytest
+import trio
+
+from storage.model.errors import UnavailableError
+from storage.s3.events.delivery import Delivery
+from storage.s3.events.task import Errand
+from storage.sites.rule_duty import RuleDuty
+from tests.storage.s3.events.events_steps import SETTINGS, left_events, rule
+from tests.storage.s3.events.test_s3_event_delivery import listen
+from tests.storage.s3.replication.replication_steps import SETTINGS as WITH_TARGETS
+from tests.storage.s3.s3_harness import s3_api
+
+
+class Router:
+    """Takes `delays_s` for an object, by default a second, and fails for those in `failing`."""
+
+    def __init__(self):
+        self.delays_s, self.failing, self.routed, self.delivered = {}, set(), [], []
+
+    async def route(self, event):
+        self.routed.append(event.name)
+        await trio.sleep(self.delays_s.get(event.name, 1))
+        if event.name in self.failing:
+            raise UnavailableError("1 of 3 replicas")
+        return [Errand("lane", partial(self._deliver, event.name))]
+
+    async def _deliver(self, name, _holders):
+        self.delivered.append(name)
+
+
+@pytest.fixture
+async def s3():
+    async with s3_api(SETTINGS) as api:
+        yield api
+
+
+@pytest.fixture
+def router():
+    return Router()
+
+
+@pytest.fixture
+def start(s3, tester, router, nursery):
+    async def start(keys):
+        await listen(tester, rule())
+        for key in keys:
+            await tester.call("PutObject", Bucket="photos", Key=key, Body=b"")
+        replicas = {number: device.replica for number, device in s3.memory.devices.items()}
+        limits = {"age_s_max": 3600, "backlog_max": 1000}
+        delivery = Delivery(s3.memory.world, replicas, [router.route], lambda *_: None, **limits)
+        nursery.start_soon(delivery.run, 0.1)
+        return delivery
+
+    return start
+
+
+def lag_of(s3, delivery, settings=WITH_TARGETS):
+    epochs = SimpleNamespace(request=nullcontext)
+    node = SimpleNamespace(store=s3.memory.store, secret=bytes(32), epochs=epochs)
+    return RuleDuty(node, settings, lambda *_: None).lag(delivery.status())
+
+
+async def test_events_are_routed_concurrently_and_keep_their_order(
+    s3, router, start, autojump_clock
+):
+    keys = list("abcabcdefg" * 6)
+    router.delays_s = {"a": 2, "c": 0}
+    await start(keys)
+    await trio.sleep(10)
+    assert router.delivered == keys
+    assert sorted(router.routed) == sorted(keys)
+    assert left_events(s3) == 0
+
+
+async def test_a_failure_delays_only_the_events_of_its_object(s3, router, start, autojump_clock):
+    router.failing = {"a"}
+    await start("abac")
+    await trio.sleep(5)
+    assert router.delivered == ["b", "c"]
+    router.failing = set()
+    await trio.sleep(5)
+    assert router.delivered == ["b", "c", "a", "a"]
+    assert left_events(s3) == 0
+
+
+async def test_the_backlog_of_an_outage_is_routed_concurrently(router, start, autojump_clock):
+    keys = [str(number) for number in range(60)]
+    router.failing = set(keys)
+    await start(keys)
+    await trio.sleep(100)
+    router.failing = set()
+    await trio.sleep(10)
+    assert sorted(router.delivered) == sorted(keys)
+
+
+@pytest.mark.parametrize("is_failing", [False, True])
+async def test_the_lag_includes_unrouted_events(s3, router, start, autojump_clock, is_failing):
+    router.delays_s, router.failing = ({}, {"a"}) if is_failing else ({"a": 500}, set())
+    delivery = await start("aaa")
+    await trio.sleep(400)
+    lag = lag_of(s3, delivery)
+    assert (lag.backlog, lag.lag_s, lag.problem) == (3, pytest.approx(400, abs=5), "")
+    assert lag_of(s3, delivery, SETTINGS) is None, "nothing is replicated without a target"
+    router.failing = set()
+    await trio.sleep(110)
+    assert lag_of(s3, delivery) is None
+
+
+async def test_the_lag_is_reported_between_two_pages(s3, start, autojump_clock, monkeypatch):
+    monkeypatch.setattr("storage.s3.events.delivery.PAGE", 2)
+    delivery = await start("abc")
+    delivery.clear = trio.sleep_forever  # a slow commit after the first page
+    await trio.sleep(400)
+    assert lag_of(s3, delivery).lag_s == pytest.approx(400, abs=5)
