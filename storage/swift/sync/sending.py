@@ -14,7 +14,7 @@ from urllib.parse import quote, urlsplit
 from zlib import crc32
 
 from atoll.http.client import Body, HttpAnswer, HttpClient, HttpFailedError
-from atoll.world import World
+from atoll.world import World, wall_s
 from storage.model.container import ContainerRecord
 from storage.model.errors import ObjectMissingError, PayloadLostError, SealedError
 from storage.model.event import Event
@@ -125,7 +125,8 @@ class Synchronizer:
             record = await self._engine.object(now, name, NULL_VERSION)
         if record is None or record.container_id != now.id:
             return
-        if not record.is_data:
+        # The other cluster would refuse an expired object, and keep an older one.
+        if not record.is_data or record.is_expired(wall_s(self._world.clock)):
             await remote.ask("DELETE", name, {"x-timestamp": moment_of(record)})
             return
         moment = moment_of(record)

@@ -186,6 +186,20 @@ async def test_what_comes_back_from_an_archive_is_written_anew(
     assert back["x-timestamp"] > first["x-timestamp"]
 
 
+async def test_an_expired_object_counts_as_deleted(pair: Pair, autojump_clock: Autojump) -> None:
+    """The other cluster refuses it, and the retries would delay the container's other objects."""
+    one, two = pair.one, pair.two
+    await one("PUT", "c", "replaced", body=b"old")
+    await pair.settle()
+    for name in ("new", "replaced"):
+        await one("PUT", "c", name, body=b"expiring", x_delete_after="10")
+    await one("PUT", "c", "later", body=b"1")
+    await trio.sleep(11)
+    await pair.settle(1)
+    assert (await two("GET", "d")).lines == ["later"]
+    assert (await two("GET", "d", "replaced")).status == 404
+
+
 async def test_what_was_there_before_is_sent(pair: Pair, autojump_clock: Autojump) -> None:
     one, two = pair.one, pair.two
     await one("POST", "c", x_container_sync_to="")
