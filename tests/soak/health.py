@@ -10,6 +10,8 @@ IMPOSSIBLE = {"objects_lost", "volume_lost", "unreadable", "master_key", "featur
 """No event justifies these, so the run does not wait for them to disappear."""
 NOISE = {"device_slow", "link_slow"}
 """These may be true at any time, because the nodes share a machine."""
+LATE = {"audit_overdue", "replication_lag"}
+"""Background work has fallen behind."""
 CRITICAL = {"device_full", "last_copy"}
 _SHORT = frozenset(
     {"copies_missing", "volume_short", "node_trouble", "item_failing", "duty_failing"}

@@ -61,8 +61,11 @@ class Monitor:
         start_s = self.now_s()
         yield
         if (duration_s := self.now_s() - start_s) > limit_s:
-            self.overruns.append(f"{name} took {duration_s:.0f} s, more than {limit_s} s")
-            report(self.overruns[-1])
+            self.add_overrun(f"{name} took {duration_s:.0f} s, more than {limit_s} s")
+
+    def add_overrun(self, message: str) -> None:
+        self.overruns.append(message)
+        report(message)
 
     def check_overruns(self) -> None:
         if self.overruns:

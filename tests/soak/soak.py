@@ -48,7 +48,7 @@ class Soak:
         self._folder, self._seed = folder, seed
         # 0.3.0 returns the wrong data for these objects through S3.
         self._weights = OPERATIONS | {writes.swift_put_composite: 0}
-        self._has_compacted = False
+        self._has_compacted = self._has_fallen_behind = False
 
     def start(self) -> None:
         """Fill a cluster of the previous release, and start the clients."""
@@ -136,7 +136,7 @@ class Soak:
             result = json.loads(done.stdout)
             self.monitor.record("health", "verdict", done.returncode)
             report(f"health: {result['verdict']} {[one['message'] for one in result['reasons']]}")
-            actual = state
+            actual = state.allowing(*health.LATE) if self._has_fallen_behind else state
             if self.cluster.tight_devices():
                 actual = actual.allowing("device_nearly_full", "weights")
             if "replication_lag" in done.stdout and self.standby.is_in_first_copy():
@@ -145,7 +145,15 @@ class Soak:
                 time.sleep(2)  # the command competes with the repair for the CPU
                 raise Unavailable("; ".join(problems))
 
-        retry(poll, deadline_s=HEALTH_DEADLINE_S)
+        try:
+            retry(poll, deadline_s=HEALTH_DEADLINE_S)
+        except Violation as error:
+            if self._has_fallen_behind or not isinstance(error.__cause__, Unavailable):
+                raise
+            # The run has failed, but on a slow machine it can still make its other checks.
+            self.monitor.add_overrun(str(error))
+            self._has_fallen_behind = True
+            retry(poll, deadline_s=HEALTH_DEADLINE_S)
 
     def verify(self) -> None:
         """Pause the clients, and read everything at both sites."""
