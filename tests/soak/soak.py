@@ -143,17 +143,17 @@ class Soak:
                 actual = actual.allowing("replication_lag")
             if problems := health.contradictions(actual, result):
                 time.sleep(2)  # the command competes with the repair for the CPU
-                raise Unavailable("; ".join(problems))
+                is_other = health.contradictions(actual.allowing(*health.LATE), result)
+                raise (Unavailable if is_other else health.LateError)("; ".join(problems))
 
         try:
             retry(poll, deadline_s=HEALTH_DEADLINE_S)
         except Violation as error:
-            if self._has_fallen_behind or not isinstance(error.__cause__, Unavailable):
+            if not isinstance(error.__cause__, health.LateError):
                 raise
             # The run has failed, but on a slow machine it can still make its other checks.
             self.monitor.add_overrun(str(error))
             self._has_fallen_behind = True
-            retry(poll, deadline_s=HEALTH_DEADLINE_S)
 
     def verify(self) -> None:
         """Pause the clients, and read everything at both sites."""

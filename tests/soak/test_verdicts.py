@@ -4,6 +4,8 @@ import json
 import math
 import random
 from itertools import zip_longest
+from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -110,6 +112,33 @@ def test_an_overrun_fails_the_run_at_its_end():
             now_s += duration_s
     with pytest.raises(Violation, match=r"^a ring change took 601 s, more than 600 s$"):
         monitor.check_overruns()
+
+
+def soak_with_warnings(monkeypatch, *checks):
+    from tests.soak import soak
+
+    monkeypatch.setattr(soak, "HEALTH_DEADLINE_S", 0)
+    monkeypatch.setattr(soak.time, "sleep", lambda _: None)
+    reasons = [{"check": check, "message": check} for check in checks]
+    done = Mock(stdout=json.dumps({"verdict": "warning", "reasons": reasons}), stderr="")
+    run = soak.Soak(Mock(tight_devices=list), Mock(), Mock(), Path("unused"), 1)
+    run.survivor = Mock(atoll=Mock(return_value=done))
+    return run
+
+
+@pytest.mark.long
+def test_late_background_work_is_an_overrun(monkeypatch):
+    run = soak_with_warnings(monkeypatch, "audit_overdue", "replication_lag")
+    for _ in range(2):
+        run.expect_health(health.HEALTHY)
+    run.monitor.add_overrun.assert_called_once()
+
+
+@pytest.mark.long
+def test_another_contradiction_ends_the_run(monkeypatch):
+    run = soak_with_warnings(monkeypatch, "audit_overdue", "copies_missing")
+    with pytest.raises(Violation, match="copies_missing"):
+        run.expect_health(health.HEALTHY)
 
 
 def contradictions(state, verdict, reasons):
