@@ -49,7 +49,8 @@ REPLICATION_LAG = Metric(
 REPLICATION_BACKLOG = Metric(
     "atoll_replication_backlog",
     "gauge",
-    "Changes that wait for another site. Several nodes may count the same change.",
+    "Changes that wait for another site. Several nodes may count the same change. "
+    "Only about 256 of a device's unread events count.",
     ("kind",),
 )
 

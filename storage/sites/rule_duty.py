@@ -21,7 +21,7 @@ from storage.s3.settings import S3Settings
 from storage.sites.lag import Lag
 
 INTERVAL_S_MAX: Final = 5.0
-_ANY_TARGET: Final = "bucket replication"
+_ANY_TARGET: Final = "a keeper's event queue"
 """The subject of a lag whose events have not been routed to a destination yet."""
 
 

@@ -114,10 +114,10 @@ class Delivery:
             for name, tracks in self._lanes.items()
             if any(tracks.values())
         }
-        unrouted = [event for waiting in self._unrouted.values() for _, _, event in waiting]
-        unrouted += [event for events in self._intake.values() for event in events]
+        unrouted = {_key(one): one for waiting in self._unrouted.values() for _, _, one in waiting}
+        unrouted |= {_key(one): one for events in self._intake.values() for one in events}
         if unrouted:
-            queues[UNROUTED] = len(unrouted), min(unrouted, key=lambda event: event.id)
+            queues[UNROUTED] = len(unrouted), min(unrouted.values(), key=lambda one: one.id)
         return {
             name: {"waiting": count, "lag_s": round(self._age_ms(oldest) / 1000, 1)}
             for name, (count, oldest) in queues.items()
@@ -177,8 +177,8 @@ class Delivery:
                 routes[_key(event)] = error
 
         async with together() as nursery:
-            for event in events:
-                if _key(event) not in self._known and _key(event) not in self._held:
+            for key, event in {_key(event): event for event in events}.items():
+                if key not in self._known and key not in self._held:
                     nursery.start_soon(route, event)
         return routes
 
@@ -191,6 +191,9 @@ class Delivery:
         waiting = self._unrouted[key]
         while waiting:
             device, owed, event = waiting[0]
+            if _key(event) not in routes:
+                following = (one for _, _, one in islice(waiting, ROUTED_AT_ONCE))
+                routes |= await self._route_ahead(e for e in following if _key(e) not in routes)
             item = f"the events of {_path(event)}"
             with isolate(item) as attempt:
                 await self._take(device, owed, event, self._routers, routes, nursery)

@@ -47,11 +47,11 @@ def router():
 
 @pytest.fixture
 def start(s3, tester, router, nursery):
-    async def start(keys):
+    async def start(keys, copies=1):
         await listen(tester, rule())
         for key in keys:
             await tester.call("PutObject", Bucket="photos", Key=key, Body=b"")
-        replicas = {number: device.replica for number, device in s3.memory.devices.items()}
+        replicas = dict.fromkeys(range(copies), s3.memory.devices[0].replica)
         limits = {"age_s_max": 3600, "backlog_max": 1000}
         delivery = Delivery(s3.memory.world, replicas, [router.route], lambda *_: None, **limits)
         nursery.start_soon(delivery.run, 0.1)
@@ -89,8 +89,9 @@ async def test_a_failure_delays_only_the_events_of_its_object(s3, router, start,
     assert left_events(s3) == 0
 
 
-async def test_the_backlog_of_an_outage_is_routed_concurrently(router, start, autojump_clock):
-    keys = [str(number) for number in range(60)]
+@pytest.mark.parametrize("objects", [1, 60])
+async def test_an_outage_s_backlog_is_routed_concurrently(router, start, autojump_clock, objects):
+    keys = [str(number % objects) for number in range(60)]
     router.failing = set(keys)
     await start(keys)
     await trio.sleep(100)
@@ -99,13 +100,23 @@ async def test_the_backlog_of_an_outage_is_routed_concurrently(router, start, au
     assert sorted(router.delivered) == sorted(keys)
 
 
+async def test_an_event_on_several_devices_counts_once(s3, router, start, autojump_clock):
+    router.failing = {"a"}
+    delivery = await start("aa", copies=3)
+    await trio.sleep(10)
+    assert lag_of(s3, delivery).backlog == 2
+    router.failing = set()
+    await trio.sleep(10)
+    assert router.delivered == ["a", "a"]
+
+
 @pytest.mark.parametrize("is_failing", [False, True])
 async def test_the_lag_includes_unrouted_events(s3, router, start, autojump_clock, is_failing):
     router.delays_s, router.failing = ({}, {"a"}) if is_failing else ({"a": 500}, set())
     delivery = await start("aaa")
     await trio.sleep(400)
     lag = lag_of(s3, delivery)
-    assert (lag.backlog, lag.lag_s, lag.problem) == (3, pytest.approx(400, abs=5), "")
+    assert lag == ("rules", "a keeper's event queue", 3, pytest.approx(400, abs=5), "")
     assert lag_of(s3, delivery, SETTINGS) is None, "nothing is replicated without a target"
     router.failing = set()
     await trio.sleep(110)
