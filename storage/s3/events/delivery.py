@@ -12,8 +12,8 @@ from collections import OrderedDict, deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
-from itertools import islice
-from typing import TypeVar
+from itertools import chain, islice
+from typing import NamedTuple, TypeVar
 
 import trio
 
@@ -49,8 +49,18 @@ _NS_PER_MS = 1_000_000
 log = get_logger(part="events")
 
 T = TypeVar("T")
-_Routes = dict[tuple[bytes, bytes], list[Errand] | Exception]
+_EventKey = tuple[bytes, bytes]
+_Copy = tuple[int, OwedEvent]
+"""A device, and its entry for an event."""
+_Routes = dict[_EventKey, list[Errand] | Exception]
 """The result of routing each event of a batch."""
+
+
+class _Waiting(NamedTuple):
+    """An event that is not routed yet."""
+
+    event: Event
+    copies: list[_Copy]
 
 
 @dataclass(slots=True)
@@ -99,10 +109,10 @@ class Delivery:
         self._backlog_max = backlog_max
         self._after = dict.fromkeys(replicas, 0)
         self._damaged: set[tuple[int, int]] = set()
-        self._held: dict[tuple[bytes, bytes], _Held] = {}
-        self._known: OrderedDict[tuple[bytes, bytes], None] = OrderedDict()
+        self._held: dict[_EventKey, _Held] = {}
+        self._known: OrderedDict[_EventKey, None] = OrderedDict()
         self._settled: dict[int, list[int]] = {number: [] for number in replicas}
-        self._unrouted: OrderedDict[Key, deque[tuple[int, OwedEvent, Event]]] = OrderedDict()
+        self._unrouted: OrderedDict[Key, OrderedDict[_EventKey, _Waiting]] = OrderedDict()
         self._lanes: dict[str, dict[int, _Track]] = {}
         self._intake: dict[int, deque[Event]] = {}
         """For each device, the events that were read but not taken in yet."""
@@ -114,10 +124,10 @@ class Delivery:
             for name, tracks in self._lanes.items()
             if any(tracks.values())
         }
-        unrouted = {_key(one): one for waiting in self._unrouted.values() for _, _, one in waiting}
-        unrouted |= {_key(one): one for events in self._intake.values() for one in events}
-        if unrouted:
-            queues[UNROUTED] = len(unrouted), min(unrouted.values(), key=lambda one: one.id)
+        waiting = (one.event for events in self._unrouted.values() for one in events.values())
+        events = {_key(event): event for event in chain(waiting, *self._intake.values())}
+        if unrouted := [event for key, event in events.items() if self._is_new(key)]:
+            queues[UNROUTED] = len(unrouted), min(unrouted, key=lambda event: event.id)
         return {
             name: {"waiting": count, "lag_s": round(self._age_ms(oldest) / 1000, 1)}
             for name, (count, oldest) in queues.items()
@@ -127,10 +137,11 @@ class Delivery:
         """Deliver events until cancelled. On cancel: unfinished events stay in the queues."""
         async with trio.open_nursery() as nursery:
             while True:
-                for keys in _batches(list(islice(self._unrouted, PAGE))):
-                    routes = await self._route_ahead(self._unrouted[key][0][2] for key in keys)
-                    for key in keys:
-                        await self._route(key, routes, nursery)
+                for names in _batches(list(islice(self._unrouted, PAGE))):
+                    firsts = [next(iter(self._unrouted[name].values())) for name in names]
+                    routes = await self._route_ahead(first.event for first in firsts)
+                    for name in names:
+                        await self._route(name, routes, nursery)
                 while await self.take_in(nursery):
                     await self.clear()
                 await self.clear()
@@ -158,13 +169,36 @@ class Delivery:
                     event for _, event in batch if _object(event) not in self._unrouted
                 )
                 for owed, event in batch:
-                    key = _object(intake.popleft())
-                    self._unrouted.setdefault(key, deque()).append((device, owed, event))
-                    if len(self._unrouted[key]) == 1:
-                        await self._route(key, routes, nursery)
+                    await self._enqueue(event, (device, owed), routes, nursery)
+                    intake.popleft()
                     self._after[device] = owed.number
             is_more |= bool(intake)
         return is_more
+
+    async def _enqueue(
+        self, event: Event, copy: _Copy, routes: _Routes, nursery: trio.Nursery
+    ) -> None:
+        """Route an event, unless it is a further copy, or earlier events of its object wait."""
+        key, name = _key(event), _object(event)
+        if not self._is_new(key):
+            self._add_copy(key, copy)
+            return
+        is_first = name not in self._unrouted
+        waiting = self._unrouted.setdefault(name, OrderedDict())
+        waiting.setdefault(key, _Waiting(event, [])).copies.append(copy)
+        if is_first:
+            await self._route(name, routes, nursery)
+
+    def _is_new(self, key: _EventKey) -> bool:
+        return key not in self._known and key not in self._held
+
+    def _add_copy(self, key: _EventKey, copy: _Copy) -> None:
+        device, owed = copy
+        if (held := self._held.get(key)) is None:
+            self._settled[device].append(owed.number)
+        else:
+            held.entries.append((device, owed.number))
+            held.container_numbers[device] = owed.container_number
 
     async def _route_ahead(self, events: Iterable[Event]) -> _Routes:
         """Route new events concurrently; the caller then adds them to the lanes in their order."""
@@ -173,12 +207,12 @@ class Delivery:
         async def route(event: Event) -> None:
             try:
                 routes[_key(event)] = await self._errands(event, self._routers)
-            except Exception as error:  # `_take` raises it
+            except Exception as error:  # `_route` raises it
                 routes[_key(event)] = error
 
         async with together() as nursery:
-            for key, event in {_key(event): event for event in events}.items():
-                if key not in self._known and key not in self._held:
+            for event in events:
+                if self._is_new(_key(event)):
                     nursery.start_soon(route, event)
         return routes
 
@@ -186,27 +220,30 @@ class Delivery:
         with self._request():
             return [errand for route in routers for errand in await route(event)]
 
-    async def _route(self, key: Key, routes: _Routes, nursery: trio.Nursery) -> None:
+    async def _route(self, name: Key, routes: _Routes, nursery: trio.Nursery) -> None:
         """Add an object's events to the lanes. After a failure, the rest wait in their order."""
-        waiting = self._unrouted[key]
+        waiting = self._unrouted[name]
         while waiting:
-            device, owed, event = waiting[0]
-            if _key(event) not in routes:
-                following = (one for _, _, one in islice(waiting, ROUTED_AT_ONCE))
-                routes |= await self._route_ahead(e for e in following if _key(e) not in routes)
+            key, first = next(iter(waiting.items()))
+            event = first.event
+            if key not in routes:
+                following = islice(waiting.values(), ROUTED_AT_ONCE)
+                routes |= await self._route_ahead(one.event for one in following)
             item = f"the events of {_path(event)}"
             with isolate(item) as attempt:
-                await self._take(device, owed, event, self._routers, routes, nursery)
+                if isinstance(routed := routes.pop(key), Exception):
+                    raise routed
+                await self._take(first, routed, nursery)
             if attempt.has_failed and self._age_ms(event) > self._age_ms_max:
                 with isolate(item) as attempt:
-                    await self._take(device, owed, event, self._lasting, {}, nursery)
+                    await self._take(first, await self._errands(event, self._lasting), nursery)
                     self._count("events_dropped", 1)
                     log.error("event dropped", bucket=event.container, object=event.name)
             if attempt.has_failed:
-                self._unrouted.move_to_end(key)
+                self._unrouted.move_to_end(name)
                 return
-            waiting.popleft()
-        del self._unrouted[key]
+            del waiting[key]
+        del self._unrouted[name]
 
     def _pass_over(self, device: int, number: int) -> None:
         """Log once that an entry is damaged. Another device that has the event delivers it."""
@@ -215,31 +252,12 @@ class Delivery:
             self._count("events_damaged", 1)
             log.error("event damaged", device=device, number=number)
 
-    async def _take(
-        self,
-        device: int,
-        owed: OwedEvent,
-        event: Event,
-        routers: Sequence[Router],
-        routes: _Routes,
-        nursery: trio.Nursery,
-    ) -> None:
-        key = _key(event)
-        if key in self._known:
-            self._settled[device].append(owed.number)
-            return
-        held = self._held.get(key)
-        is_new = held is None
-        errands: list[Errand] = []
-        if held is None:
-            routed = routes.pop(key) if key in routes else await self._errands(event, routers)
-            if isinstance(routed, Exception):
-                raise routed
-            errands = routed
-            held = self._held[key] = _Held(errands_left=len(errands))
-        held.entries.append((device, owed.number))
-        held.container_numbers[device] = owed.container_number
-        if is_new and not errands:
+    async def _take(self, waiting: _Waiting, errands: list[Errand], nursery: trio.Nursery) -> None:
+        event, key = waiting.event, _key(waiting.event)
+        held = self._held[key] = _Held(errands_left=len(errands))
+        for copy in waiting.copies:
+            self._add_copy(key, copy)
+        if not errands:
             self._settle(key, held)
         for errand in errands:
             tracks = self._lanes.setdefault(errand.lane, {})
@@ -314,7 +332,7 @@ class Delivery:
         if held.errands_left == 0:
             self._settle(key, held)
 
-    def _settle(self, key: tuple[bytes, bytes], held: _Held) -> None:
+    def _settle(self, key: _EventKey, held: _Held) -> None:
         del self._held[key]
         self._known[key] = None
         if len(self._known) > SETTLED_KNOWN_MAX:
@@ -363,6 +381,6 @@ def _path(event: Event) -> str:
     return f"{event.account}/{event.container}/{event.name}"
 
 
-def _key(event: Event) -> tuple[bytes, bytes]:
+def _key(event: Event) -> _EventKey:
     """Return a key that identifies an event."""
     return event.container_id, event.id

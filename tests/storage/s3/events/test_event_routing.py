@@ -110,6 +110,34 @@ async def test_an_event_on_several_devices_counts_once(s3, router, start, autoju
     assert router.delivered == ["a", "a"]
 
 
+async def test_copies_that_arrive_in_an_outage_are_merged(tester, router, start, autojump_clock):
+    router.failing = {"a"}
+    await start("", copies=3)
+    for _ in range(60):
+        await tester.call("PutObject", Bucket="photos", Key="a", Body=b"")
+        await trio.sleep(2)
+    router.failing = set()
+    await trio.sleep(10)
+    assert router.delivered == ["a"] * 60
+
+
+async def test_a_delivered_event_s_copy_does_not_wait(s3, router, start, autojump_clock):
+    """Otherwise it could wait until the delivery is forgotten, and be sent again."""
+    route, ids = router.route, []
+
+    async def fail_after_the_first(event):
+        ids.append(event.id)
+        await trio.sleep(0.1)
+        if event.id != min(ids):
+            raise UnavailableError("1 of 3 replicas")
+        return await route(event)
+
+    router.route = fail_after_the_first
+    delivery = await start("aa", copies=3)
+    await trio.sleep(10)
+    assert (router.delivered, lag_of(s3, delivery).backlog) == (["a"], 1)
+
+
 @pytest.mark.parametrize("is_failing", [False, True])
 async def test_the_lag_includes_unrouted_events(s3, router, start, autojump_clock, is_failing):
     router.delays_s, router.failing = ({}, {"a"}) if is_failing else ({"a": 500}, set())
