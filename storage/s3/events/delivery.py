@@ -21,7 +21,6 @@ from atoll.log import get_logger
 from atoll.ticking import rest
 from atoll.together import together
 from atoll.world import World
-from storage.device.events import OwedEvent
 from storage.duties.failures import isolate
 from storage.model.event import Event
 from storage.model.mutation import ClearEvents
@@ -50,8 +49,8 @@ log = get_logger(part="events")
 
 T = TypeVar("T")
 _EventKey = tuple[bytes, bytes]
-_Copy = tuple[int, OwedEvent]
-"""A device, and its entry for an event."""
+_Copy = tuple[int, int, int]
+"""A device, and an event's numbers in its queue and in its container."""
 _Routes = dict[_EventKey, list[Errand] | Exception]
 """The result of routing each event of a batch."""
 
@@ -126,8 +125,9 @@ class Delivery:
         }
         waiting = (one.event for events in self._unrouted.values() for one in events.values())
         events = {_key(event): event for event in chain(waiting, *self._intake.values())}
-        if unrouted := [event for key, event in events.items() if self._is_new(key)]:
-            queues[UNROUTED] = len(unrouted), min(unrouted, key=lambda event: event.id)
+        if events:  # even a copy of a routed event shows how far its device's queue is behind
+            oldest = min(events.values(), key=lambda event: event.id)
+            queues[UNROUTED] = sum(map(self._is_new, events)), oldest
         return {
             name: {"waiting": count, "lag_s": round(self._age_ms(oldest) / 1000, 1)}
             for name, (count, oldest) in queues.items()
@@ -169,7 +169,8 @@ class Delivery:
                     event for _, event in batch if _object(event) not in self._unrouted
                 )
                 for owed, event in batch:
-                    await self._enqueue(event, (device, owed), routes, nursery)
+                    copy = device, owed.number, owed.container_number
+                    await self._enqueue(event, copy, routes, nursery)
                     intake.popleft()
                     self._after[device] = owed.number
             is_more |= bool(intake)
@@ -193,12 +194,12 @@ class Delivery:
         return key not in self._known and key not in self._held
 
     def _add_copy(self, key: _EventKey, copy: _Copy) -> None:
-        device, owed = copy
+        device, number, container_number = copy
         if (held := self._held.get(key)) is None:
-            self._settled[device].append(owed.number)
+            self._settled[device].append(number)
         else:
-            held.entries.append((device, owed.number))
-            held.container_numbers[device] = owed.container_number
+            held.entries.append((device, number))
+            held.container_numbers[device] = container_number
 
     async def _route_ahead(self, events: Iterable[Event]) -> _Routes:
         """Route new events concurrently; the caller then adds them to the lanes in their order."""

@@ -36,7 +36,7 @@ class Router:
 
 @pytest.fixture
 async def s3():
-    async with s3_api(SETTINGS) as api:
+    async with s3_api(SETTINGS, devices=3, replicas=3) as api:
         yield api
 
 
@@ -47,11 +47,11 @@ def router():
 
 @pytest.fixture
 def start(s3, tester, router, nursery):
-    async def start(keys, copies=1):
+    async def start(keys):
         await listen(tester, rule())
         for key in keys:
             await tester.call("PutObject", Bucket="photos", Key=key, Body=b"")
-        replicas = dict.fromkeys(range(copies), s3.memory.devices[0].replica)
+        replicas = {number: device.replica for number, device in s3.memory.devices.items()}
         limits = {"age_s_max": 3600, "backlog_max": 1000}
         delivery = Delivery(s3.memory.world, replicas, [router.route], lambda *_: None, **limits)
         nursery.start_soon(delivery.run, 0.1)
@@ -102,17 +102,17 @@ async def test_an_outage_s_backlog_is_routed_concurrently(router, start, autojum
 
 async def test_an_event_on_several_devices_counts_once(s3, router, start, autojump_clock):
     router.failing = {"a"}
-    delivery = await start("aa", copies=3)
+    delivery = await start("aa")
     await trio.sleep(10)
     assert lag_of(s3, delivery).backlog == 2
     router.failing = set()
     await trio.sleep(10)
-    assert router.delivered == ["a", "a"]
+    assert (router.delivered, left_events(s3)) == (["a", "a"], 0)
 
 
 async def test_copies_that_arrive_in_an_outage_are_merged(tester, router, start, autojump_clock):
     router.failing = {"a"}
-    await start("", copies=3)
+    await start("")
     for _ in range(60):
         await tester.call("PutObject", Bucket="photos", Key="a", Body=b"")
         await trio.sleep(2)
@@ -133,9 +133,10 @@ async def test_a_delivered_event_s_copy_does_not_wait(s3, router, start, autojum
         return await route(event)
 
     router.route = fail_after_the_first
-    delivery = await start("aa", copies=3)
+    delivery = await start("aa")
     await trio.sleep(10)
     assert (router.delivered, lag_of(s3, delivery).backlog) == (["a"], 1)
+    assert left_events(s3) == 3
 
 
 @pytest.mark.parametrize("is_failing", [False, True])
