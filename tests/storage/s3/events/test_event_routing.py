@@ -8,6 +8,7 @@ import pytest
 import trio
 
 from storage.model.errors import UnavailableError
+from storage.model.mutation import ClearEvents
 from storage.s3.events.delivery import Delivery
 from storage.s3.events.task import Errand
 from storage.sites.rule_duty import RuleDuty
@@ -47,11 +48,16 @@ def router():
 
 @pytest.fixture
 def start(s3, tester, router, nursery):
-    async def start(keys):
+    async def start(keys, missing=()):
+        """Device 1 lacks the events whose numbers are in `missing`. The first key's is 2."""
+        await listen(tester, rule(), bucket="other")  # so that an event's two numbers differ
+        await tester.call("PutObject", Bucket="other", Key="first", Body=b"")
         await listen(tester, rule())
         for key in keys:
             await tester.call("PutObject", Bucket="photos", Key=key, Body=b"")
         replicas = {number: device.replica for number, device in s3.memory.devices.items()}
+        for number, replica in replicas.items():
+            await replica.commit([ClearEvents((1, *missing) if number == 1 else (1,))], 10)
         limits = {"age_s_max": 3600, "backlog_max": 1000}
         delivery = Delivery(s3.memory.world, replicas, [router.route], lambda *_: None, **limits)
         nursery.start_soon(delivery.run, 0.1)
@@ -152,9 +158,10 @@ async def test_the_lag_includes_unrouted_events(s3, router, start, autojump_cloc
     assert lag_of(s3, delivery) is None
 
 
-async def test_the_lag_is_reported_between_two_pages(s3, start, autojump_clock, monkeypatch):
+@pytest.mark.parametrize("missing", [(), (2, 3)], ids=["new", "routed from another device"])
+async def test_the_next_page_s_event_keeps_the_lag(s3, start, autojump_clock, monkeypatch, missing):
     monkeypatch.setattr("storage.s3.events.delivery.PAGE", 2)
-    delivery = await start("abc")
+    delivery = await start("abc", missing)
     delivery.clear = trio.sleep_forever  # a slow commit after the first page
     await trio.sleep(400)
     assert lag_of(s3, delivery).lag_s == pytest.approx(400, abs=5)
