@@ -13,7 +13,7 @@ from weakref import WeakKeyDictionary
 from ring import Device, Ring
 from storage.model.collections import Collections
 from storage.model.policies import Policies, Policy, first_policies
-from storage.model.sums import RANGE_BITS, RANGES, position_of, ring_key
+from storage.model.sums import RANGE_BITS, RANGES, position_of, ring_key, subrange_of
 from storage.placement.lost_devices import able_to_vote
 
 T = TypeVar("T")
@@ -249,6 +249,11 @@ class Placement:
 def of_range(table: Sequence[T], number: int) -> T:
     """Return the entry of a range or subrange in one of the tables that `Placement` returns."""
     return table[position_of(number, len(table))]
+
+
+def of_hash(table: Sequence[T], name_hash: bytes) -> T:
+    """Return the entry of a name's hash in such a table."""
+    return of_range(table, subrange_of(name_hash))
 
 
 def choose_apart(devices: Sequence[Device], count: int | None) -> list[Device]:

@@ -2,8 +2,9 @@
 
 An expired object is deleted in the way a client deletes it, unless it was replaced or got another
 expiry time. A tombstone is removed when it is older than the reclaim age and no voter holds
-anything else under its name, so no voter can bring the name back. If a device copied something from
-a single peer, or without its listing row, the listing is checked (`storage.updater.unlisted`).
+anything else under its name, so no voter can bring the name back. It also waits for devices that
+are about to become voters. If a device copied something from a single peer, or without its listing
+row, the listing is checked (`storage.updater.unlisted`).
 """
 
 from __future__ import annotations

@@ -2,7 +2,8 @@
 
 Nobody reads these copies after the rings have changed. A device deletes its copy once every voter
 has all of its rows, or newer ones. If a voter lacks some, they are repaired first: a container
-lists the name again according to the object's records; an account takes over the report.
+lists the name again according to the object's records; an account takes over the report, unless
+the container was deleted.
 """
 
 from __future__ import annotations
@@ -178,7 +179,11 @@ class CollectionReturn:
         if isinstance(record, AccountRecord):
             reports = await self._lacking(voter, record.id)
             owner = name_hash, name_hash, record.id
-            asks = [PutRow(*owner, name.decode(), row) for name, row in reports.items()]
+            asks = [
+                PutRow(*owner, name.decode(), row)
+                for name, row in reports.items()
+                if row.deleted or await self._exists(record.name, name.decode())
+            ]
             for at in range(0, len(asks), GROUP_ROWS_MAX):
                 await voter.take(asks[at : at + GROUP_ROWS_MAX], COMMIT_DEADLINE_S)
             return not asks
@@ -192,6 +197,11 @@ class CollectionReturn:
                 with self._epochs.request():
                     await self._store.relist(record, name, written, newest)
         return has_all
+
+    async def _exists(self, account: str, container: str) -> bool:
+        """Tell whether a container exists; its deleted row may have been reclaimed already."""
+        record = await self._store.records.containers.newest(self._store.hasher(account, container))
+        return record is not None and record.alive
 
     async def _lacking(self, voter: Replica, owner_id: bytes) -> Mapping[bytes, Row]:
         """Return the rows that are newer on the device than on the voter."""

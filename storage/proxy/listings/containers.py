@@ -8,6 +8,7 @@ from functools import partial
 
 import trio
 
+from storage.model.collections import Collections
 from storage.model.container import (
     MOVE,
     RECORD_VERSION,
@@ -34,6 +35,7 @@ from storage.model.shards import SHARD_MAP, ShardMap, is_plain, is_shard, shard_
 from storage.model.tiers import tiers_of
 from storage.model.timestamp import ZERO, Timestamp
 from storage.model.version_rows import VersionEntry, VersionQuery, versions_id
+from storage.placement.voters import of_hash
 from storage.proxy.agreement.ballots import OutvotedError
 from storage.proxy.agreement.container_registers import DELETION
 from storage.proxy.agreement.key_locks import KeyLocks
@@ -337,7 +339,7 @@ class Containers:
     async def reclaim(
         self, account: str, container: str, owner_id: bytes, name: str, timestamp: Timestamp
     ) -> bool:
-        """Forget a deleted row once all replicas agree.
+        """Forget a deleted row once all replicas agree, and no device is about to become one.
 
         The row belongs to a container or, if the container's name is empty, to an account.
 
@@ -345,11 +347,13 @@ class Containers:
             Whether the row is forgotten, or does not matter any more.
         """
         if container:
-            owner_hash = self._hasher(account, container)
+            kind, owner_hash = Collections.CONTAINERS, self._hasher(account, container)
             numbers = self._placement.container(owner_hash)
         else:
-            owner_hash = self._hasher(account)
+            kind, owner_hash = Collections.ACCOUNTS, self._hasher(account)
             numbers = self._placement.account(owner_hash)
+        if of_hash(self._placement.newcomers_of_collections(kind), owner_hash):
+            return False
         found = await self._voters.read(
             numbers, lambda replica: replica.read(reads.ROW, owner_id, name), everyone=True
         )

@@ -27,6 +27,7 @@ from storage.model.object import (
 )
 from storage.model.timestamp import ZERO, Timestamp
 from storage.model.versions import Sight
+from storage.placement.voters import of_hash
 from storage.proxy.agreement.ballots import Ballot
 from storage.proxy.engine import Condition, Deletion, Versioning
 from storage.proxy.registers.agreement import Attempts
@@ -47,6 +48,7 @@ class Deletions:
         self._recorder = records.recorder
         self._writes = records.writes
         self._agreement = records.agreement
+        self._placement = records.context.placement
         self._voters = records.context.voters
         self._key_locks = records.key_locks
 
@@ -153,12 +155,15 @@ class Deletions:
         """Forget the tombstone of a version once no voter holds any other record of that version.
 
         A voter that holds nothing has forgotten the tombstone already. If it had missed the
-        deletion, it would still hold the deleted version.
+        deletion, it would still hold the deleted version. So may a device that is being filled,
+        because it gets no writes; the tombstone stays until that device has its vote.
 
         Returns:
             Whether the tombstone is forgotten, or does not matter any more.
         """
         name = self._writes.name_of(names, policy)
+        if of_hash(self._placement.newcomers_of_objects(policy), name.hash):
+            return False
         prefix = name.prefix
         found = await self._voters.read(
             name.voters, lambda replica: replica.read(reads.VERSION, prefix, version), everyone=True
