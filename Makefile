@@ -31,7 +31,7 @@ help:
 	@echo "make run-tests  the same tests, without the checks and without compiling"
 	@echo "make coverage branch coverage of these tests, in build/coverage"
 	@echo "make test-long  clusters under faults, real guests, tempest and OpenTofu; takes hours, resumes"
-	@echo "make soak     five nodes with all features under faults, for an hour; needs root"
+	@echo "make soak     five nodes with all features under faults, for an hour or more; needs root"
 	@echo "make lint     run the checks alone"
 	@echo "make docs     write the generated pages of docs/"
 	@echo "make site     the manual as a site with search, in build/site"
