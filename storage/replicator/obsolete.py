@@ -3,7 +3,8 @@
 A tombstone is reclaimed once all voters have it, which says nothing about a device that was away
 when it lost its vote. That device may still hold the deleted record. Such a record is older than
 the reclaim age, and no voter knows its version. An acknowledged record is never in that state,
-because a majority of the voters holds it.
+because a majority of the voters holds it. A later tombstone counts as not knowing the version,
+because it may be reclaimed before the record is handed on.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from collections.abc import Sequence
 
 from atoll.world import Clock, wall_ms
 from storage.device.comparison import Copy
-from storage.model.object import object_prefix
+from storage.model.object import ObjectRecord, State, object_prefix, outranks
 from storage.model.timestamp import DRIFT_MS_MAX, milliseconds
 from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
@@ -51,13 +52,18 @@ class ObsoleteRecords:
 
 async def _unknown_to(voter: Replica, policy: int, copies: Sequence[Copy]) -> list[Copy]:
     _, theirs = await read_bundle(voter, policy, sorted({one.name_hash for one in copies}))
-    held = {(one.name_hash, one.record.version_id) for one in theirs}
+    held = {(one.name_hash, one.record.version_id): one.record for one in theirs}
     unknown = []
     for copy in copies:
         prefix, version = object_prefix(policy, copy.name_hash), copy.record.version_id
         # A bundle may be cut short, and a device without a vote answers it too. This read is exact.
-        if (copy.name_hash, version) not in held and not await voter.read(
+        known = held.get((copy.name_hash, version)) or await voter.read(
             reads.VERSION, prefix, version
-        ):
+        )
+        if known is None or _deletes(known, copy.record):
             unknown.append(copy)
     return unknown
+
+
+def _deletes(theirs: ObjectRecord, ours: ObjectRecord) -> bool:
+    return theirs.state == State.TOMBSTONE and outranks(theirs, ours)

@@ -202,7 +202,9 @@ class Versions:
         with self._site.request():
             for policy in dict.fromkeys((container.policy, container.moved.policy)):
                 if not await reclaim(names, policy, version, tombstone.changed):
-                    raise UnavailableError("it was deleted here; restoring it needs all devices")
+                    raise UnavailableError(
+                        "it was deleted here; restoring it needs all devices to be up and filled"
+                    )
 
 
 def _without(system: Mapping[str, str], names: frozenset[str]) -> dict[str, str]:

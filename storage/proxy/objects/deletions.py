@@ -155,8 +155,8 @@ class Deletions:
         """Forget the tombstone of a version once no voter holds any other record of that version.
 
         A voter that holds nothing has forgotten the tombstone already. If it had missed the
-        deletion, it would still hold the deleted version. So may a device that is being filled,
-        because it gets no writes; the tombstone stays until that device has its vote.
+        deletion, it would still hold the deleted version. A device that is being filled may hold
+        it too, because it gets no writes. So the tombstone stays until that device has its vote.
 
         Returns:
             Whether the tombstone is forgotten, or does not matter any more.

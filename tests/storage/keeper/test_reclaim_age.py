@@ -4,24 +4,34 @@ from __future__ import annotations
 
 import pytest
 
+from storage.duties.duty import free_duty
 from storage.model.listing import Query
+from storage.model.mutation import WithdrawRow
+from storage.model.sums import SUBRANGE_BITS
 from storage.model.version_rows import VersionQuery
 from storage.placement.voters import Placement, Way
 from storage.proxy.engine import Versioning
 from storage.reaper.due import settle_due
+from storage.replica import reads
+from storage.replicator.handoff_return import HandoffReturn
+from storage.replicator.obsolete import ObsoleteRecords
 from tests.storage.keeper.test_collection_return import PLAIN, container_of, forget
 from tests.storage.keeper.test_replicator import pass_time, replicator_of
 from tests.storage.memory_store import BytesBody, build_ring, memory_store
 
 RECLAIM_AGE_S = 3600
 FOURTH = 3
+NOTHING = {"objects": [], "rows": [], "versions": [], "containers": []}
 
 
-def place(env, voters, way=None):
-    """Use this many devices; with a way, the fourth is being added."""
-    ring, four, known = build_ring(voters, voters), build_ring(4, 4), env.placement.known
-    change = () if way is None else (Placement(four, four, {0: four}, known), way)
-    env.placement.adopt(Placement(ring, ring, {0: ring}, known, *change))
+def place(env, voters, way=None, power=4):
+    """Use this many devices; with a way, the others are being added."""
+
+    def placement(count, *change):
+        ring, objects = build_ring(count, count), build_ring(count, count, power)
+        return Placement(ring, ring, {0: objects}, env.placement.known, *change)
+
+    env.placement.adopt(placement(voters, *(() if way is None else (placement(4), way))))
 
 
 async def create(env):
@@ -37,8 +47,9 @@ async def create(env):
 
 async def delete(env):
     container = await container_of(env)
-    for entry in await env.store.list_versions(container, VersionQuery()):
-        await env.store.delete_version(container, entry.name, entry.version)
+    await env.store.delete_object(container, "plain", is_exact=False)  # leaves no promise
+    (entry,) = await env.store.list_versions(container, VersionQuery())
+    await env.store.delete_version(container, entry.name, entry.version)
     await env.store.delete_container("a", "empty")
     await env.store.accounts.collect()
 
@@ -59,19 +70,20 @@ async def remains(env):
     }
 
 
-NOTHING = {"objects": [], "rows": [], "versions": [], "containers": []}
+async def delete_while_filling(env):
+    """The newcomer gets no writes, and its next pass may start only after the reclaim age."""
+    place(env, 3)
+    await create(env)
+    place(env, 3, Way())
+    pass_time(env, 60)
+    assert (await replicator_of(env, FOURTH).run_once()).records_pulled == 2
+    await delete(env)
 
 
 @pytest.mark.parametrize("absent", range(FOURTH))
 async def test_deletions_outlast_a_long_filling(autojump_clock, absent):
-    """The newcomer gets no writes, and its next pass may start only after the reclaim age."""
     async with memory_store(devices=4, replicas=4) as env:
-        place(env, 3)
-        await create(env)
-        place(env, 3, Way())
-        pass_time(env, 60)
-        assert (await replicator_of(env, FOURTH).run_once()).records_pulled == 2
-        await delete(env)
+        await delete_while_filling(env)
         await reclaim(env)
 
         place(env, 3, Way(joined=1))
@@ -83,6 +95,51 @@ async def test_deletions_outlast_a_long_filling(autojump_clock, absent):
         report = await reclaim(env)
         assert report.reclaimed
         assert not report.postponed
+
+
+@pytest.mark.parametrize("power", [4, SUBRANGE_BITS], ids=["whole", "split"])
+async def test_tombstones_wait_for_the_last_newcomer(autojump_clock, power):
+    async with memory_store(devices=4, replicas=4) as env:
+        await create(env)
+        await delete(env)
+        place(env, 2, Way(joined=1), power)
+        report = await reclaim(env)
+        assert report.postponed
+        assert not report.reclaimed
+
+
+async def test_a_cancelled_newcomer_hands_on_nothing_that_was_deleted(autojump_clock):
+    """The cancellation releases the overdue tombstones just when the device checks its records."""
+
+    class Overtaken(ObsoleteRecords):
+        async def find(self, *arguments):
+            found = await super().find(*arguments)
+            assert (await reclaim(env)).reclaimed
+            return found
+
+    async with memory_store(devices=4, replicas=4) as env:
+        await delete_while_filling(env)
+        await reclaim(env)
+        place(env, 3)
+        replicas, duty = env.voters.replicas, free_duty(env.world.clock)
+        handoffs = HandoffReturn(env.placement, replicas, replicas[FOURTH], duty)
+        report = await handoffs.run_once(Overtaken(env.world.clock, RECLAIM_AGE_S))
+        assert await remains(env) == NOTHING
+        assert not report.foreign
+
+
+async def test_a_former_voter_hands_on_the_row_of_an_existing_container(autojump_clock):
+    async with memory_store(devices=4, replicas=4) as env:
+        await create(env)
+        place(env, 3)
+        account, name_hash = await env.store.accounts.find("a"), env.hasher("a")
+        row = await env.devices[FOURTH].replica.read(reads.ROW, account.id, "empty")
+        for number in range(FOURTH):
+            lost = WithdrawRow(name_hash, name_hash, account.id, "empty", row.timestamp)
+            await env.devices[number].replica.take([lost], 5.0)
+        assert (await remains(env))["containers"] == []
+        await forget(env, FOURTH)
+        assert (await remains(env))["containers"] == ["empty"]
 
 
 async def test_a_former_voter_does_not_list_a_deleted_container_again(autojump_clock):
