@@ -3,8 +3,8 @@
 A tombstone is reclaimed once all voters have it, which says nothing about a device that was away
 when it lost its vote. That device may still hold the deleted record. Such a record is older than
 the reclaim age, and no voter knows its version. An acknowledged record is never in that state,
-because a majority of the voters holds it. A later tombstone counts as not knowing the version,
-because it may be reclaimed before the record is handed on.
+because a majority of the voters holds it. A tombstone that outranks the record counts as if it was
+reclaimed already, because that can happen at any moment.
 """
 
 from __future__ import annotations

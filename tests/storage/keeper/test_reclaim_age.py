@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import pytest
 
+from storage.duties.copying import copy_record
 from storage.duties.duty import free_duty
 from storage.model.listing import Query
 from storage.model.mutation import WithdrawRow
@@ -108,24 +111,66 @@ async def test_tombstones_wait_for_the_last_newcomer(autojump_clock, power):
         assert not report.reclaimed
 
 
-async def test_a_cancelled_newcomer_hands_on_nothing_that_was_deleted(autojump_clock):
-    """The cancellation releases the overdue tombstones just when the device checks its records."""
+async def hand_on(env, meanwhile=None):
+    """Return the fourth device's records; `meanwhile` runs after their first check."""
+    pending = [meanwhile] if meanwhile else []
 
     class Overtaken(ObsoleteRecords):
         async def find(self, *arguments):
             found = await super().find(*arguments)
-            assert (await reclaim(env)).reclaimed
+            if pending:
+                await pending.pop()()
             return found
 
+    replicas, duty = env.voters.replicas, free_duty(env.world.clock)
+    handoffs = HandoffReturn(env.placement, replicas, replicas[FOURTH], duty)
+    return await handoffs.run_once(Overtaken(env.world.clock, RECLAIM_AGE_S))
+
+
+async def test_a_cancelled_newcomer_hands_on_nothing_that_was_deleted(autojump_clock):
+    """The cancellation releases the overdue tombstones just when the device checks its records."""
     async with memory_store(devices=4, replicas=4) as env:
         await delete_while_filling(env)
         await reclaim(env)
         place(env, 3)
-        replicas, duty = env.voters.replicas, free_duty(env.world.clock)
-        handoffs = HandoffReturn(env.placement, replicas, replicas[FOURTH], duty)
-        report = await handoffs.run_once(Overtaken(env.world.clock, RECLAIM_AGE_S))
+        report = await hand_on(env, partial(reclaim, env))
         assert await remains(env) == NOTHING
         assert not report.foreign
+
+
+async def test_nothing_deleted_is_handed_on_when_a_late_voter_catches_up(autojump_clock):
+    """That voter still has the record when the former voter checks it."""
+
+    async def catch_up():
+        await replicator_of(env, 0).run_once()
+        assert (await reclaim(env)).reclaimed
+
+    async with memory_store(devices=4, replicas=4) as env:
+        await create(env)
+        place(env, 3)
+        env.devices[0].replica.failed = "away"
+        await delete(env)
+        env.devices[0].replica.failed = None
+        pass_time(env, 2 * RECLAIM_AGE_S)
+        await hand_on(env, catch_up)
+        assert await remains(env) == NOTHING
+        assert not (await hand_on(env)).foreign
+
+
+async def test_an_old_record_is_handed_on_if_it_is_newer_than_the_tombstone(autojump_clock):
+    async with memory_store(devices=4, replicas=4) as env:
+        await create(env)
+        await delete(env)
+        async with memory_store(devices=4, replicas=4) as other:  # no voter got this write
+            pass_time(other, 60)
+            await create(other)
+            source, duty = other.devices[0].replica, free_duty(env.world.clock)
+            _, (newer,) = await source.read(reads.BUNDLE, 0, [env.hasher("a", "c", "plain")])
+            pass_time(env, 2 * RECLAIM_AGE_S)
+            assert await copy_record(newer, 0, source, env.devices[FOURTH].replica, duty)
+        place(env, 3)
+        await hand_on(env)
+        assert (await remains(env))["objects"] == ["plain"]
 
 
 async def test_a_former_voter_hands_on_the_row_of_an_existing_container(autojump_clock):
