@@ -102,7 +102,9 @@ def administration_handlers(running: Running) -> dict[str, Handler]:
 async def _run(running: Running, name: str, *arguments: object) -> str:
     if name not in OPERATIONS:
         raise OperatorError(f"its release lacks the operation {name!r}")
-    operation: Callable[..., Awaitable[object]] = load(OPERATIONS[name])
+    # On a busy machine, the import would block the worker until other nodes disconnect.
+    threads = running.world.threads
+    operation: Callable[..., Awaitable[object]] = await threads.run(load, OPERATIONS[name])
     try:
         return json.dumps(await operation(running, *arguments))
     except (*EXPECTED, DiskError) as error:

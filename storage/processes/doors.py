@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from functools import cache, partial
+from functools import partial
 from typing import Any
 
 import trio
@@ -267,16 +267,23 @@ def _open_iam(
 
 
 def _volume_api(world: World, node: Node) -> App:
-    """Return the volume API. It is imported on first use, because most workers never serve it."""
+    """Return the volume API. It is imported on first use, because most workers never serve it.
 
-    @cache
+    The import runs in a thread, so that the worker keeps answering meanwhile.
+    """
+    api: App | None = None
+    loading = trio.Lock()
+
     def load_api() -> App:
         from storage.volume.remote.app import VolumeApi
 
         return VolumeApi(world, node)
 
     async def serve(scope: Scope, receive: Receive, send: Send) -> None:
-        await load_api()(scope, receive, send)
+        nonlocal api
+        async with loading:
+            api = api or await world.threads.run(load_api)
+        await api(scope, receive, send)
 
     return serve
 
