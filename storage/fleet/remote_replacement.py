@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import trio
 
@@ -19,6 +19,9 @@ from storage.rpc.errors import CallRefusedError, RpcError
 from storage.rpc.hello import announced_in
 from storage.rpc.server import Handler
 from storage.rpc.session import Session
+
+if TYPE_CHECKING:
+    from storage.fleet.devices import Replacement
 
 REPLACE = "replace"
 """The method that takes a device's number and whether to only check, and returns a `Slot`."""
@@ -59,16 +62,21 @@ async def start_replacement(running: Running, number: int, *, is_preview: bool) 
         raise OperatorError(f"the node at {address} does not respond") from error
 
 
-async def _start_here(running: Running, number: int, is_preview: bool) -> Slot:
-    from storage.fleet.devices import Replacement  # only now, because it loads numpy
+def _prepare(running: Running, number: int) -> Replacement:
+    """Runs in a thread, so that the worker keeps answering while numpy is imported."""
+    from storage.fleet.devices import Replacement
 
+    return Replacement(running, number)
+
+
+async def _start_here(running: Running, number: int, is_preview: bool) -> Slot:
     scope = trio.CancelScope()
 
     def on_formatted(_line: str) -> None:
         scope.deadline = trio.current_time() + START_S
 
     try:
-        replacement = await running.world.threads.run(Replacement, running, number)
+        replacement = await running.world.threads.run(_prepare, running, number)
         if not is_preview:
             with scope:
                 await replacement.carry_out(on_formatted)

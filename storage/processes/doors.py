@@ -282,7 +282,8 @@ def _volume_api(world: World, node: Node) -> App:
     async def serve(scope: Scope, receive: Receive, send: Send) -> None:
         nonlocal api
         async with loading:
-            api = api or await world.threads.run(load_api)
+            if api is None:
+                api = await world.threads.run(load_api)
         await api(scope, receive, send)
 
     return serve

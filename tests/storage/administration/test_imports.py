@@ -13,6 +13,7 @@ import pytest
 
 from atoll.world import real_world
 from storage.administration import calls
+from storage.fleet import remote_replacement
 from storage.processes import doors
 
 
@@ -35,6 +36,13 @@ async def test_an_operation_is_imported_outside_the_event_loop(monkeypatch):
     node = SimpleNamespace(identity=SimpleNamespace(address=""))
     with pytest.raises(ImportStartedError) as caught:
         await calls.call(SimpleNamespace(world=real_world(), node=node), "", "keys")
+    assert caught.value.args[0] is not threading.current_thread()
+
+
+async def test_a_replacement_is_imported_outside_the_event_loop(monkeypatch):
+    intercept(monkeypatch, "storage.fleet.devices")
+    with pytest.raises(ImportStartedError) as caught:
+        await remote_replacement._start_here(SimpleNamespace(world=real_world()), 0, True)
     assert caught.value.args[0] is not threading.current_thread()
 
 
