@@ -40,7 +40,7 @@ from storage.replicator.shares import awaited_ranges, foreign_ranges, group_by_v
 from storage.rpc.bundles import read_bundle
 from storage.writer.client import COMMIT_DEADLINE_S, CommitUnknownError, DeviceUnavailableError
 
-_FindObsolete = Callable[[Sequence[Copy]], Awaitable[list[Copy] | None]]
+_MayCopy = Callable[[Copy], Awaitable[bool]]
 _RETURNED = Branch("handoff: a name was returned to its voters and removed here")
 _OBSOLETE = Branch("handoff: a record whose tombstone may be reclaimed was dropped")
 log = get_logger()
@@ -191,24 +191,24 @@ class HandoffReturn:
     ) -> None:
         others = [self._replicas[one] for one in voters]
 
-        async def find_obsolete(copies: Sequence[Copy]) -> list[Copy] | None:
-            return await obsolete.find(policy, copies, others, len(others)) if obsolete else []
+        async def may_copy(copy: Copy) -> bool:
+            return obsolete is None or await obsolete.may_copy(policy, copy, others)
 
         async with aclosing(self._pages(policy, ranges)) as pages:
             async for ours in pages:
-                found = await find_obsolete(ours)
+                found = await obsolete.find(policy, ours, others, len(others)) if obsolete else []
                 if found is None or not await self._drop(policy, found):
                     report.foreign += len({one.name_hash for one in ours})
                     continue
                 if kept := [one for one in ours if one not in found]:
-                    await self._return_names(policy, kept, voters, find_obsolete, report)
+                    await self._return_names(policy, kept, voters, may_copy, report)
 
     async def _return_names(
         self,
         policy: int,
         ours: Sequence[Copy],
         voters: Sequence[int],
-        find_obsolete: _FindObsolete,
+        may_copy: _MayCopy,
         report: ReturnReport,
     ) -> None:
         """Copy names to each voter; then remove those that all voters hold.
@@ -220,7 +220,7 @@ class HandoffReturn:
         report.foreign += len(whole)
         for voter in voters:
             try:
-                whole = await self._push(policy, ours, self._replicas[voter], find_obsolete, report)
+                whole = await self._push(policy, ours, self._replicas[voter], may_copy, report)
             except (ReplicaFailedError, DiskError) as error:
                 log.info(
                     "cannot return handoff data to a voter; will retry",
@@ -264,7 +264,7 @@ class HandoffReturn:
         policy: int,
         ours: Sequence[Copy],
         voter: Replica,
-        find_obsolete: _FindObsolete,
+        may_copy: _MayCopy,
         report: ReturnReport,
     ) -> set[bytes]:
         """Copy to a voter the records that it lacks; return the names that it holds completely."""
@@ -274,7 +274,7 @@ class HandoffReturn:
             done, theirs = await read_bundle(voter, policy, names)
             answered, names = set(names[: max(1, done)]), names[max(1, done) :]
             copies = [one for one in ours if one.name_hash in answered]
-            whole |= await self._push_lacking(policy, copies, theirs, voter, find_obsolete, report)
+            whole |= await self._push_lacking(policy, copies, theirs, voter, may_copy, report)
         return whole
 
     async def _push_lacking(
@@ -283,7 +283,7 @@ class HandoffReturn:
         ours: Sequence[Copy],
         theirs: Sequence[Copy],
         voter: Replica,
-        find_obsolete: _FindObsolete,
+        may_copy: _MayCopy,
         report: ReturnReport,
     ) -> set[bytes]:
         """Do the work of `_push` for the names in one of the voter's bundles."""
@@ -298,9 +298,9 @@ class HandoffReturn:
                 prefix = object_prefix(policy, known.name_hash)
                 await set_aside(voter, prefix, known.record.write_id)
                 whole.discard(copy.name_hash)
-            elif known is None and await find_obsolete([copy]) != []:
-                whole.discard(copy.name_hash)  # a tombstone may have been reclaimed since the check
-            elif await copy_record(copy, policy, self._local, voter, self._duty):
+            elif await may_copy(copy) and await copy_record(
+                copy, policy, self._local, voter, self._duty
+            ):
                 report.records_pushed += 1
             else:
                 whole.discard(copy.name_hash)

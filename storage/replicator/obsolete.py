@@ -36,8 +36,7 @@ class ObsoleteRecords:
         self, policy: int, copies: Sequence[Copy], voters: Sequence[Replica], needed: int
     ) -> list[Copy] | None:
         """Return the obsolete records, or None if fewer than `needed` voters answer."""
-        limit_ms = wall_ms(self._clock) - self._age_ms
-        unknown = [one for one in copies if milliseconds(one.record.changed) < limit_ms]
+        unknown = [one for one in copies if self._is_old(one)]
         heard = 0
         for voter in voters:
             if not unknown:
@@ -48,6 +47,25 @@ class ObsoleteRecords:
                 continue
             heard += 1
         return None if unknown and heard < needed else unknown
+
+    async def may_copy(self, policy: int, copy: Copy, voters: Sequence[Replica]) -> bool:
+        """Tell whether a record that `find` kept can be copied to a voter now.
+
+        It cannot if any voter has deleted it. The others may catch up and reclaim the tombstone
+        during the copy, or may have done so already.
+        """
+        if not self._is_old(copy):
+            return True
+        prefix, version = object_prefix(policy, copy.name_hash), copy.record.version_id
+        try:
+            found = [await voter.read(reads.VERSION, prefix, version) for voter in voters]
+        except ReplicaFailedError:
+            return False
+        known = [one for one in found if one is not None]
+        return bool(known) and not any(_deletes(one, copy.record) for one in known)
+
+    def _is_old(self, copy: Copy) -> bool:
+        return milliseconds(copy.record.changed) < wall_ms(self._clock) - self._age_ms
 
 
 async def _unknown_to(voter: Replica, policy: int, copies: Sequence[Copy]) -> list[Copy]:

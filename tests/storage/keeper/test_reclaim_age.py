@@ -62,6 +62,10 @@ async def reclaim(env):
     return await settle_due(env.world, env.store, [one.replica for one in env.devices.values()])
 
 
+async def reclaim_some(env):
+    assert (await reclaim(env)).reclaimed
+
+
 async def remains(env):
     """Return the deleted names that any read still finds."""
     store, container = env.store, await container_of(env)
@@ -112,7 +116,7 @@ async def test_tombstones_wait_for_the_last_newcomer(autojump_clock, power):
 
 
 async def hand_on(env, meanwhile=None):
-    """Return the fourth device's records; `meanwhile` runs after their first check."""
+    """Hand on the fourth device's records; `meanwhile` runs after their first check."""
     pending = [meanwhile] if meanwhile else []
 
     class Overtaken(ObsoleteRecords):
@@ -133,7 +137,7 @@ async def test_a_cancelled_newcomer_hands_on_nothing_that_was_deleted(autojump_c
         await delete_while_filling(env)
         await reclaim(env)
         place(env, 3)
-        report = await hand_on(env, partial(reclaim, env))
+        report = await hand_on(env, partial(reclaim_some, env))
         assert await remains(env) == NOTHING
         assert not report.foreign
 
@@ -143,7 +147,7 @@ async def test_nothing_deleted_is_handed_on_when_a_late_voter_catches_up(autojum
 
     async def catch_up():
         await replicator_of(env, 0).run_once()
-        assert (await reclaim(env)).reclaimed
+        await reclaim_some(env)
 
     async with memory_store(devices=4, replicas=4) as env:
         await create(env)
@@ -155,6 +159,39 @@ async def test_nothing_deleted_is_handed_on_when_a_late_voter_catches_up(autojum
         await hand_on(env, catch_up)
         assert await remains(env) == NOTHING
         assert not (await hand_on(env)).foreign
+
+
+async def test_nothing_deleted_replaces_a_late_voters_older_record(autojump_clock, monkeypatch):
+    """The voter catches up, and the tombstone is reclaimed, during the copy."""
+
+    async def copy_late(*arguments):
+        await replicator_of(env, 0).run_once()
+        await reclaim(env)
+        return await copy_record(*arguments)
+
+    async with memory_store(devices=4, replicas=4) as env:
+        await create(env)
+        env.devices[0].replica.failed = "away"
+        await env.store.put_object(await container_of(env), "plain", PLAIN, BytesBody(b"newer"))
+        place(env, 3)
+        await delete(env)
+        env.devices[0].replica.failed = None
+        pass_time(env, 2 * RECLAIM_AGE_S)
+        monkeypatch.setattr("storage.replicator.handoff_return.copy_record", copy_late)
+        for _ in range(2):
+            await hand_on(env)
+        assert await remains(env) == NOTHING
+
+
+async def test_an_old_record_is_handed_on_to_a_voter_that_missed_it(autojump_clock):
+    async with memory_store(devices=4, replicas=4) as env:
+        env.devices[0].replica.failed = "away"
+        await create(env)
+        env.devices[0].replica.failed = None
+        place(env, 3)
+        pass_time(env, 2 * RECLAIM_AGE_S)
+        report = await hand_on(env)
+        assert (report.records_pushed, report.returned) == (2, 2)
 
 
 async def test_an_old_record_is_handed_on_if_it_is_newer_than_the_tombstone(autojump_clock):
