@@ -10,11 +10,13 @@ reclaimed already, because that can happen at any moment.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 
 from atoll.world import Clock, wall_ms
 from storage.device.comparison import Copy
 from storage.model.object import ObjectRecord, State, object_prefix, outranks
 from storage.model.timestamp import DRIFT_MS_MAX, milliseconds
+from storage.proxy.agreement.quorum import majority
 from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
 from storage.rpc.bundles import read_bundle
@@ -51,18 +53,23 @@ class ObsoleteRecords:
     async def may_copy(self, policy: int, copy: Copy, voters: Sequence[Replica]) -> bool:
         """Tell whether a record that `find` kept can be copied to a voter now.
 
-        It cannot if any voter has deleted it. The others may catch up and reclaim the tombstone
-        during the copy, or may have done so already.
+        A majority must answer, some voter must hold the version, and none may have deleted it.
+        Otherwise its tombstone could be reclaimed during the copy, or may be reclaimed already.
         """
         if not self._is_old(copy):
             return True
         prefix, version = object_prefix(policy, copy.name_hash), copy.record.version_id
-        try:
-            found = [await voter.read(reads.VERSION, prefix, version) for voter in voters]
-        except ReplicaFailedError:
-            return False
-        known = [one for one in found if one is not None]
-        return bool(known) and not any(_deletes(one, copy.record) for one in known)
+        # Holders are read twice: one may catch up, and let the tombstone go, while others are read.
+        for needed in (majority(len(voters)), 1):
+            found: dict[Replica, ObjectRecord | None] = {}
+            for voter in voters:
+                with suppress(ReplicaFailedError):
+                    found[voter] = await voter.read(reads.VERSION, prefix, version)
+            held = {voter: one for voter, one in found.items() if one is not None}
+            if len(found) < needed or any(_deletes(one, copy.record) for one in held.values()):
+                return False
+            voters = list(held)
+        return bool(voters)
 
     def _is_old(self, copy: Copy) -> bool:
         return milliseconds(copy.record.changed) < wall_ms(self._clock) - self._age_ms

@@ -363,7 +363,7 @@ BUGS = {
     ),
     "resurrection": Bug(
         "a device that was marked out brings deleted objects back",
-        (Patch(ObsoleteRecords, "find", repair_bugs.find_nothing),),
+        (Patch(ObsoleteRecords, "_is_old", repair_bugs.deem_young),),
         (WITH_SPARE, DELETIONS, REVIVALS),
         seed=7,
     ),

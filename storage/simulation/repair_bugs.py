@@ -10,9 +10,9 @@ from storage.placement.out_marks import unmark
 from storage.simulation.patches import Real
 
 
-async def find_nothing(real: Real, *arguments: Any) -> list[Any]:
-    """Find no obsolete record."""
-    return []
+def deem_young(_real: Real, *_arguments: Any) -> bool:
+    """Treat every record as too young to be obsolete."""
+    return False
 
 
 def forget_weight(real: Real, device: Device) -> Device:

@@ -10,6 +10,7 @@ from storage.duties.copying import copy_record
 from storage.duties.duty import free_duty
 from storage.model.listing import Query
 from storage.model.mutation import WithdrawRow
+from storage.model.object import NULL_VERSION, object_prefix
 from storage.model.sums import SUBRANGE_BITS
 from storage.model.version_rows import VersionQuery
 from storage.placement.voters import Placement, Way
@@ -161,13 +162,25 @@ async def test_nothing_deleted_is_handed_on_when_a_late_voter_catches_up(autojum
         assert not (await hand_on(env)).foreign
 
 
-async def test_nothing_deleted_replaces_a_late_voters_older_record(autojump_clock, monkeypatch):
-    """The voter catches up, and the tombstone is reclaimed, during the copy."""
+@pytest.mark.parametrize("step", ["copy", "check"])
+async def test_nothing_deleted_replaces_a_late_voters_older_record(
+    autojump_clock, monkeypatch, step
+):
+    """The voter catches up, and the tombstone is reclaimed, during this step."""
 
-    async def copy_late(*arguments):
+    async def catch_up():
         await replicator_of(env, 0).run_once()
         await reclaim(env)
+
+    async def copy_late(*arguments):
+        await catch_up()
         return await copy_record(*arguments)
+
+    async def read_late(question, *arguments):
+        if question is reads.VERSION and arguments[1] == NULL_VERSION:
+            monkeypatch.undo()
+            await catch_up()
+        return await read(question, *arguments)
 
     async with memory_store(devices=4, replicas=4) as env:
         await create(env)
@@ -177,21 +190,29 @@ async def test_nothing_deleted_replaces_a_late_voters_older_record(autojump_cloc
         await delete(env)
         env.devices[0].replica.failed = None
         pass_time(env, 2 * RECLAIM_AGE_S)
-        monkeypatch.setattr("storage.replicator.handoff_return.copy_record", copy_late)
-        for _ in range(2):
-            await hand_on(env)
+        read = env.devices[1].replica.read
+        if step == "copy":
+            monkeypatch.setattr("storage.replicator.handoff_return.copy_record", copy_late)
+        else:
+            monkeypatch.setattr(env.devices[1].replica, "read", read_late)
+        await hand_on(env)
+        await catch_up()
+        assert not (await hand_on(env)).foreign
         assert await remains(env) == NOTHING
 
 
-async def test_an_old_record_is_handed_on_to_a_voter_that_missed_it(autojump_clock):
+@pytest.mark.parametrize("is_last_down", [False, True])
+async def test_an_old_record_is_handed_on_to_a_voter_that_missed_it(autojump_clock, is_last_down):
     async with memory_store(devices=4, replicas=4) as env:
-        env.devices[0].replica.failed = "away"
+        first, last = env.devices[0].replica, env.devices[2].replica
+        first.failed = "away"
         await create(env)
-        env.devices[0].replica.failed = None
+        first.failed, last.failed = None, "away" if is_last_down else None
         place(env, 3)
         pass_time(env, 2 * RECLAIM_AGE_S)
-        report = await hand_on(env)
-        assert (report.records_pushed, report.returned) == (2, 2)
+        await hand_on(env)
+        prefix = object_prefix(0, env.hasher("a", "c", "plain"))
+        assert await first.read(reads.VERSION, prefix, NULL_VERSION)
 
 
 async def test_an_old_record_is_handed_on_if_it_is_newer_than_the_tombstone(autojump_clock):
