@@ -196,6 +196,7 @@ async def test_nothing_deleted_replaces_a_late_voters_older_record(
         else:
             monkeypatch.setattr(env.devices[1].replica, "read", read_late)
         await hand_on(env)
+        assert env.devices[1].replica.read is not read_late
         await catch_up()
         assert not (await hand_on(env)).foreign
         assert await remains(env) == NOTHING
@@ -210,7 +211,8 @@ async def test_an_old_record_is_handed_on_to_a_voter_that_missed_it(autojump_clo
         first.failed, last.failed = None, "away" if is_last_down else None
         place(env, 3)
         pass_time(env, 2 * RECLAIM_AGE_S)
-        await hand_on(env)
+        report = await hand_on(env)
+        assert (report.records_pushed, report.returned) == (2, 0 if is_last_down else 2)
         prefix = object_prefix(0, env.hasher("a", "c", "plain"))
         assert await first.read(reads.VERSION, prefix, NULL_VERSION)
 
