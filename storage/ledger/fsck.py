@@ -50,7 +50,7 @@ from storage.model.sums import position_of, ring_key, subrange_of
 from storage.model.tiers import tier_object_of
 from storage.model.version_rows import versions_id
 from storage.model.versions import decode_entry
-from storage.placement.voters import Placement, of_range
+from storage.placement.voters import Placement, of_hash
 from storage.replica import reads
 from storage.replica.interface import ReplicaFailedError
 
@@ -294,7 +294,7 @@ class Fsck:
             and self._is_payload_whole(device, prefix, record)
             for device, record in held
         )
-        wanted = of_range(self._placement.copies_of_objects(policy), subrange_of(prefix[2:]))
+        wanted = of_hash(self._placement.copies_of_objects(policy), prefix[2:])
         missing = max(0, wanted - copies)
         if not newest.is_data:
             return _Tally(missing)

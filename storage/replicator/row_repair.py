@@ -12,7 +12,6 @@ import trio
 from atoll.branch import Branch
 from atoll.log import get_logger
 from atoll.world import wall_ms
-from storage.device.comparison import range_of
 from storage.duties.duty import Duty
 from storage.duties.worker_pool import work_off, workers_for
 from storage.model.collections import Collections
@@ -24,7 +23,7 @@ from storage.model.row import Counters, Row
 from storage.model.shards import SHARD_MAP, is_retired, is_shard, shard_map
 from storage.model.timestamp import ZERO, Timestamp, milliseconds
 from storage.model.version_rows import read_version_row_name, versions_id
-from storage.placement.voters import Placement
+from storage.placement.voters import Placement, of_hash
 from storage.proxy.listings.counting import ROWS_PER_SAMPLE, SAMPLE_PAUSE_S, SAMPLES_MAX
 from storage.proxy.listings.listings import Owner
 from storage.proxy.store import Store
@@ -161,7 +160,7 @@ class RowRepair:
         others = [
             self._replicas[one] for one in voters if one not in (peer.number, self._local.number)
         ]
-        arrivals = self._placement.arrivals_of_collections(kind)[range_of(name_hash)]
+        arrivals = of_hash(self._placement.arrivals_of_collections(kind), name_hash)
         rest = is_settled, is_interrupted, report, self._local.number in arrivals
         is_peer_enough = not (others or self._local.is_filled)
         if is_account:
