@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import resource
-from collections.abc import Callable
-from contextlib import ExitStack, nullcontext
+from collections.abc import Callable, Iterable
+from contextlib import ExitStack, nullcontext, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -25,6 +25,7 @@ from atoll.registry import load, load_registry
 from atoll.roles import Bootstrap, Prepare, ReadAgain
 from atoll.supervisor.forks import forking
 from atoll.supervisor.lock import HeldError, Lock, clear_leftovers
+from atoll.supervisor.nodes import read_nodes
 from atoll.supervisor.sockets import ListeningAddress
 from atoll.supervisor.supervise import Launcher, Supervisor
 from atoll.ticking import share_ticks
@@ -96,6 +97,8 @@ async def supervise(
         addresses: dict[str, ListeningAddress] = {}
         if settings.nodes is None:
             config = _resolved(config, addresses)
+        else:
+            _reserve_for_nodes(addresses, [node.rpc for node in read_nodes(folder.nodes)], config)
         config = _resolve_control(config, settings, addresses)
         if settings.tls and settings.tls_certificate is None:
             from atoll.up.certificate import with_own_certificate  # cryptography is slow to import
@@ -187,6 +190,9 @@ def _plan(
     """Prepare the data folder and the addresses. This formats new devices, so it needs a thread."""
     settled = settle(config, world.disk, folder.root)
     bootstrap = _prepare(settled, folder, world, registry)
+    if config[ServerSettings].nodes is not None:
+        for node in read_nodes(folder.nodes):
+            _reserve_for_nodes(addresses, (node.listen, node.rpc), config)
     problems = (*bootstrap.problems, *_reserve(addresses, bootstrap, settled))
     handover.transfer()
     return replace(bootstrap, problems=(*problems, *handover.problems))
@@ -203,6 +209,16 @@ def _prepare(config: Config, folder: DataFolder, world: World, registry: str) ->
         screen=tuple(line for part in parts for line in part.screen),
         problems=tuple(problem for part in parts for problem in part.problems),
     )
+
+
+def _reserve_for_nodes(
+    addresses: dict[str, ListeningAddress], names: Iterable[str], config: Config
+) -> None:
+    """Reserve addresses that nodes will listen on, so that no request for a free port gets one."""
+    for name in set(names) - set(addresses):
+        # A node reports its own address as in use, and the bootstrap refuses a malformed one.
+        with suppress(OperatorError, ValueError):
+            addresses[name] = ListeningAddress(name, config[ServerSettings].backlog)
 
 
 def _reserve(
