@@ -55,12 +55,12 @@ class ObsoleteRecords:
 
         A majority must answer, some voter must hold the version, and none may have deleted it.
         Otherwise its tombstone could be reclaimed during the copy, or may be reclaimed already.
-        This misses an unacknowledged deletion that only a silent voter has.
+        The check cannot see an unacknowledged deletion that only an unreachable voter has.
         """
         if not self._is_old(copy):
             return True
         prefix, version = object_prefix(policy, copy.name_hash), copy.record.version_id
-        # Holders are read twice, because a tombstone may be reclaimed while the others are read.
+        # Holders are read twice, because one may catch up and reclaim the tombstone meanwhile.
         for needed in (majority(len(voters)), 1):
             found: dict[Replica, ObjectRecord | None] = {}
             for voter in voters:

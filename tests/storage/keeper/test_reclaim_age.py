@@ -166,7 +166,10 @@ async def test_nothing_deleted_is_handed_on_when_a_late_voter_catches_up(autojum
 async def test_nothing_deleted_replaces_a_late_voters_older_record(
     autojump_clock, monkeypatch, step
 ):
-    """The voter catches up, and the tombstone is reclaimed, during this step."""
+    """The voter catches up, and the tombstone is reclaimed, during this step.
+
+    Correct code does not reach the copy, because it sees the tombstone first.
+    """
 
     async def catch_up():
         await replicator_of(env, 0).run_once()
