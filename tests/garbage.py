@@ -5,7 +5,8 @@ fifth of the time of a service's test.
 """
 
 import gc
-from collections.abc import Generator
+from collections.abc import Generator, Iterator
+from contextlib import contextmanager
 
 import pytest
 
@@ -23,4 +24,21 @@ def pytest_collection() -> Generator[None, object, object]:
         return (yield)
     finally:
         gc.freeze()
+        gc.enable()
+
+
+@contextmanager
+def left_in_cycles() -> Iterator[list[object]]:
+    """Yield a list that ends up with the objects of the block that only a collection would free."""
+    found: list[object] = []
+    gc.collect()
+    gc.disable()
+    try:
+        yield found
+        gc.set_debug(gc.DEBUG_SAVEALL)
+        gc.collect()
+        found += gc.garbage
+    finally:
+        gc.set_debug(0)
+        gc.garbage.clear()
         gc.enable()

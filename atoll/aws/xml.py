@@ -170,6 +170,8 @@ def _read(data: bytes, limits: XmlLimits) -> Element:
         reader.parser.Parse(data, True)
     except (expat.ExpatError, ValueError, LookupError) as error:  # LookupError: an unknown encoding
         raise XmlError(str(error)) from error
+    finally:
+        del reader.parser  # its handlers form a cycle that would keep the whole tree
     if reader.root is None:
         raise XmlError("the document is empty")
     return reader.root

@@ -119,7 +119,11 @@ class PagedRows:
     def __init__(self) -> None:
         self._upwards: list[Run] = []  # sorted by start, without overlaps
         self._downwards: list[Run] = []  # in the order of the walk
-        self.source = Source(self._scan, self._scan_back)
+
+    @property
+    def source(self) -> Source:
+        """The fetched rows. As an attribute, it would form a reference cycle."""
+        return Source(self._scan, self._scan_back)
 
     def lacks(self, missing: PageMissingError) -> bytes | None:
         """Return where the next missing rows begin; None if the walk can take at least one step."""

@@ -10,7 +10,7 @@ A short payload takes one request to each device. A longer one is streamed.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Awaitable, Callable, Collection, Iterator
+from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import islice
@@ -32,6 +32,7 @@ from storage.model.fragments import (
 from storage.model.mutation import DropFragments, Status
 from storage.model.object import FRAGMENTS, Location, ObjectRecord, Where, describe_payload
 from storage.model.policies import Policy
+from storage.placement.voters import Placement
 from storage.proxy.agreement.capacity import NEW_DATA
 from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.name import Name
@@ -78,7 +79,8 @@ class Striping:
         self._name = name
         self._write_id = write_id
         numbers = context.placement.fragments(name.policy, name.hash)
-        self._primaries = numbers
+        # A method would form a cycle with the uploads, which keeps the buffers until a collection.
+        self._is_dispersed = partial(_is_dispersed, context.placement, name.policy, numbers)
         self._devices = [context.voters.replicas[number] for number in numbers]
         self._spare: Iterator[Replica] = islice(
             _handoffs(context, name), HANDOFFS_PER_FRAGMENT * len(numbers)
@@ -272,12 +274,6 @@ class Striping:
                 break
         self._spare = iter(spare)
 
-    def _is_dispersed(self, devices: list[int]) -> bool:
-        """Return whether fragments there survive the loss of as wide a domain as the primaries."""
-        placement, policy = self._context.placement, self._name.policy
-        wanted = placement.fault_tolerance(policy, self._primaries)
-        return placement.fault_tolerance(policy, devices) >= wanted
-
     def _replace(self, number: int) -> bool:
         """Assign a fragment to the next handoff; return whether there was one."""
         handoff = next(self._spare, None)
@@ -306,6 +302,14 @@ class Striping:
         add_parity(buffers, self._policy.data_count)
         for chunk in chunks:
             self._digest.update(chunk)
+
+
+def _is_dispersed(
+    placement: Placement, policy: int, primaries: Sequence[int], devices: list[int]
+) -> bool:
+    """Return whether fragments there survive the loss of as wide a domain as the primaries."""
+    wanted = placement.fault_tolerance(policy, primaries)
+    return placement.fault_tolerance(policy, devices) >= wanted
 
 
 def _handoffs(context: EngineContext, name: Name) -> Iterator[Replica]:

@@ -58,7 +58,7 @@ class Spread(Protocol):
         """Remove a published payload that no record will name. The sweep removes leftovers."""
 
     def abandon(self) -> None:
-        """Discard the files that are not published yet."""
+        """Discard the files that are not published yet. Call this last, after a success too."""
 
 
 class Copies:

@@ -268,6 +268,7 @@ class SideBySide:
 
     def abandon(self) -> None:
         """Discard the files that are not published yet."""
+        self._failures.clear()  # their tracebacks form cycles that hold the payload's buffers
         for upload in self.going.values():
             upload.abandon()
 
