@@ -338,6 +338,7 @@ class _Served:
         del self._jobs[job.number]
         self._data_bytes -= len(job.data)
         job.give_up = None  # it refers back to the job
+        job.arguments, job.data = _NO_ARGUMENTS, b""  # an idle task still refers to its last job
 
     @property
     def _is_full(self) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from typing import Any
 
 import pytest
@@ -481,3 +482,20 @@ async def test_bulk_connections_come_when_asked_for_and_go_when_idle(
         await trio.sleep(3 * SETTINGS.bulk_idle_s_max)
         assert made.server.connections == 1
         assert (await (await made.peer.bulk(5.0)).call("echo", (1,), 5.0)).value == (1,)
+
+
+async def test_idle_tasks_keep_no_data(world: World, autojump_clock: Clock) -> None:
+    received = []
+
+    async def store(session: Session, arguments: tuple[Any, ...], data: Data) -> Reply:
+        received.append(data)
+        await trio.sleep(1)
+        return Reply(None)
+
+    async with pair(world, handlers(store=store)) as made:
+        async with trio.open_nursery() as nursery:
+            for _ in range(3):
+                nursery.start_soon(made.peer.call, "store", (), 5.0, bytes(100))
+        await made.peer.call("echo", (), 5.0)  # replaces the connection's last message
+        received.append(bytearray())  # for comparison, because nothing else refers to it
+        assert len(set(map(sys.getrefcount, received))) == 1
