@@ -11,7 +11,7 @@ from storage.placement.rings_file import Stage
 from storage.placement.weights import FIRST_WEIGHT
 from tests.cloud.volume_commands import ask
 from tests.model_checker import faults
-from tests.model_checker.client import retry
+from tests.model_checker.client import DEADLINE_S, retry
 from tests.model_checker.cluster import Node
 from tests.model_checker.model import Unavailable, expect
 from tests.model_checker.run import report
@@ -22,8 +22,8 @@ from tests.soak.soak import OFFSITE, Soak
 from tests.soak.volumes import Guest
 
 STUCK_S = 3 * PATIENCE_S
-"""A ring change this long ends the run at once. One that is only slow fails the run at its end, so
-that it hides no worse fault."""
+"""A ring change or rotation this long ends the run at once. One that is only slow fails the run at
+its end, so that it hides no worse fault."""
 
 
 def kill_node(soak: Soak) -> None:
@@ -102,7 +102,9 @@ def add_node(soak: Soak) -> None:
 
 def rotate_master_key(soak: Soak) -> None:
     _wait_for_rings(soak)
-    faults.rotate_master_key(soak.cluster)
+    for step in ("rotate", "retire"):  # a missed object then becomes unreadable
+        with soak.monitor.limited(f"encryption {step}", DEADLINE_S):
+            command(soak.cluster.running()[0], "encryption", step, patience_s=STUCK_S)
 
 
 def rotate_cluster_keys(soak: Soak) -> None:
