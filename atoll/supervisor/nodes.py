@@ -1,4 +1,4 @@
-"""Several nodes on one machine: the list of nodes, and the role that runs one of them.
+"""Several nodes on one machine: their addresses, and the role that runs one of them.
 
 For development and for demonstrations. Each node has its own processes, data folder and supervisor,
 exactly as on a machine of its own. Only here, that supervisor is itself a process of a common
@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, replace
 from pathlib import Path
 
 from atoll.config import Config, ServerSettings
@@ -18,24 +18,12 @@ from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError
 from atoll.registry import REGISTRY_MODULE, SERVICES
 from atoll.roles import RoleContext, RoleInstance
+from atoll.supervisor.node_list import FILE_SIZE_BYTES_MAX as FILE_SIZE_BYTES_MAX
+from atoll.supervisor.node_list import NodeAddresses as NodeAddresses
+from atoll.supervisor.node_list import read_nodes as read_nodes
 from atoll.supervisor.sockets import ListeningAddress
 from atoll.world import Disk
 from atoll.world.cgroups import default_workers
-
-FILE_SIZE_BYTES_MAX = 1024 * 1024
-
-
-@dataclass(frozen=True, slots=True)
-class NodeAddresses:
-    """The addresses of one of several nodes.
-
-    Attributes:
-        listen: "host:port" of its APIs; it may change with each start.
-        rpc: "host:port" for the other nodes; it never changes.
-    """
-
-    listen: str
-    rpc: str
 
 
 def resolve_nodes(config: Config, folder: DataFolder) -> Config:
@@ -51,21 +39,6 @@ def resolve_nodes(config: Config, folder: DataFolder) -> Config:
             f"{folder.root} was made with {found} nodes; --nodes {wanted} cannot change that"
         )
     return config.replace("this folder", {"server.nodes": found}) if found else config
-
-
-def read_nodes(path: Path) -> list[NodeAddresses]:
-    """Return the nodes below a folder; none if the folder belongs to a single node.
-
-    Raises:
-        OperatorError: the file is damaged.
-    """
-    if not path.exists():
-        return []
-    try:
-        fields = json.loads(path.read_bytes()[:FILE_SIZE_BYTES_MAX])
-        return [NodeAddresses(**one) for one in fields["nodes"]]
-    except (ValueError, KeyError, TypeError) as error:
-        raise OperatorError(f"{path}: damaged: {error}") from error
 
 
 def write_nodes(disk: Disk, path: Path, nodes: Sequence[NodeAddresses]) -> None:

@@ -25,7 +25,7 @@ from atoll.registry import load, load_registry
 from atoll.roles import Bootstrap, Prepare, ReadAgain
 from atoll.supervisor.forks import forking
 from atoll.supervisor.lock import HeldError, Lock, clear_leftovers
-from atoll.supervisor.nodes import read_nodes
+from atoll.supervisor.node_list import read_nodes
 from atoll.supervisor.sockets import ListeningAddress
 from atoll.supervisor.supervise import Launcher, Supervisor
 from atoll.ticking import share_ticks
