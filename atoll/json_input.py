@@ -16,6 +16,8 @@ from atoll.failures import InvalidError, TooLargeError
 DEPTH_MAX: Final = 64
 VALUES_MAX: Final = 400_000
 
+_SLICE_BYTES: Final = 64 * 1024
+
 # N and I begin NaN and Infinity, and occur nowhere else outside of strings.
 _IRRELEVANT: Final = bytes(set(range(256)) - set(b'"[]{},NI'))
 _STEPS: Final = bytes.maketrans(b"[{]}", b"\x01\x01\xff\xff")  # +1 and -1 as signed bytes
@@ -49,8 +51,6 @@ def check_json(data: bytes | str, what: str = "The body") -> None:
     """
     encoded = _encode(data)
     marks = _structure(encoded, what)
-    if marks.count(b",") + marks.count(b"[") + marks.count(b"{") > VALUES_MAX:
-        raise _too_many(what)
     if (b"N" in marks and b"NaN" in encoded) or (b"I" in marks and b"Infinity" in encoded):
         raise InvalidError(f"{what} is not valid JSON: it contains NaN or Infinity.")
     # Closing brackets beyond the opening ones are a syntax error, at which parsers stop.
@@ -60,17 +60,25 @@ def check_json(data: bytes | str, what: str = "The body") -> None:
 
 
 def _structure(data: bytes, what: str) -> bytes:
-    """Return the brackets and commas outside of strings. No step loops over bytes in Python."""
+    """Return the brackets and commas outside of strings. No step loops over bytes in Python.
+
+    Raises:
+        TooLargeError: at the first slice with a value too many. This runs on the event loop,
+            which the rest of a large body would block for nothing.
+    """
     if b"\\" in data:
         data = data.replace(b"\\\\", b"").replace(b'\\"', b"")
-    marks = data.translate(None, _IRRELEVANT)
-    if marks.count(b'"') > 4 * (VALUES_MAX + 1):  # a key and a string for each value
-        raise _too_many(what)
-    return b"".join(marks.replace(b'""', b"").split(b'"')[::2])
-
-
-def _too_many(what: str) -> TooLargeError:
-    return TooLargeError(f"{what} has more than {VALUES_MAX} values.")
+    outside: list[bytes] = []
+    quotes = values = 0
+    for start in range(0, len(data), _SLICE_BYTES):
+        marks = data[start : start + _SLICE_BYTES].translate(None, _IRRELEVANT)
+        # After an odd number of quotes, the slice begins within a string.
+        outside.append(b"".join(marks.replace(b'""', b"").split(b'"')[quotes % 2 :: 2]))
+        quotes += marks.count(b'"')
+        values += len(outside[-1].translate(None, b"]}NI"))
+        if values > VALUES_MAX or quotes > 4 * (VALUES_MAX + 1):  # a key and a string per value
+            raise TooLargeError(f"{what} has more than {VALUES_MAX} values.")
+    return b"".join(outside)
 
 
 def _encode(data: bytes | str) -> bytes:

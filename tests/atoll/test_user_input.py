@@ -3,6 +3,7 @@
 import json
 import os
 import signal
+import tracemalloc
 
 import pytest
 from hypothesis import given, settings
@@ -29,6 +30,28 @@ def test_values_are_counted():
     assert len(parse_json(json.dumps([0] * VALUES_MAX))) == VALUES_MAX
     with pytest.raises(TooLargeError, match="more than 400000 values"):
         parse_json(json.dumps([0] * (VALUES_MAX + 1)))
+
+
+@pytest.mark.parametrize("unit", [b"[", b"0,", b'"a"'])
+def test_counting_stops_at_the_limit(unit):
+    """Each pass over a whole body would block the event loop, and would show here as a copy."""
+    text = unit * 8_000_000
+    tracemalloc.start()
+    try:
+        with pytest.raises(TooLargeError, match="more than 400000 values"):
+            parse_json(text)
+        _, peak_bytes = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak_bytes < 2_000_000
+
+
+@pytest.mark.parametrize("padding", range(12))
+def test_strings_are_recognized_across_slices(padding):
+    value = ["x" * padding, "[," * VALUES_MAX, *['[["\\', ""] * 30_000]
+    assert parse_json(json.dumps(value)) == value
+    with pytest.raises(InvalidError, match="contains NaN"):
+        parse_json(json.dumps([value, float("nan")]))
 
 
 @pytest.mark.parametrize("text", ["[NaN]", "-Infinity", "{", "", '"\ud800"', "9" * 5000])
