@@ -32,7 +32,7 @@ from atoll.outbox import deliver_outbox
 from atoll.policy import Caller, Rule, read_rules
 from atoll.roles import RoleContext
 from atoll.sql import Database, DatabaseSettings, open_database
-from atoll.supervisor.nodes import read_nodes
+from atoll.supervisor.node_list import read_nodes
 from atoll.web import Service, ServiceContext
 from atoll.web.app import ServiceApp
 from atoll.web.operations import Operations

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass
+from collections.abc import Sequence
+from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from atoll.errors import OperatorError
+from atoll.world import Disk
 
 FILE_SIZE_BYTES_MAX = 1024 * 1024
 
@@ -37,3 +39,9 @@ def read_nodes(path: Path) -> list[NodeAddresses]:
         return [NodeAddresses(**one) for one in fields["nodes"]]
     except (ValueError, KeyError, TypeError) as error:
         raise OperatorError(f"{path}: damaged: {error}") from error
+
+
+def write_nodes(disk: Disk, path: Path, nodes: Sequence[NodeAddresses]) -> None:
+    """Store the list of nodes."""
+    text = json.dumps({"nodes": [asdict(node) for node in nodes]}, indent=2)
+    disk.replace(path, text.encode() + b"\n")

@@ -7,10 +7,8 @@ supervisor.
 
 from __future__ import annotations
 
-import json
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict, replace
-from pathlib import Path
+from dataclasses import replace
 
 from atoll.config import Config, ServerSettings
 from atoll.control.addresses import enabled_services, store_addresses, url_of_dashboard
@@ -18,11 +16,8 @@ from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError
 from atoll.registry import REGISTRY_MODULE, SERVICES
 from atoll.roles import RoleContext, RoleInstance
-from atoll.supervisor.node_list import FILE_SIZE_BYTES_MAX as FILE_SIZE_BYTES_MAX
-from atoll.supervisor.node_list import NodeAddresses as NodeAddresses
-from atoll.supervisor.node_list import read_nodes as read_nodes
+from atoll.supervisor.node_list import NodeAddresses, read_nodes
 from atoll.supervisor.sockets import ListeningAddress
-from atoll.world import Disk
 from atoll.world.cgroups import default_workers
 
 
@@ -39,12 +34,6 @@ def resolve_nodes(config: Config, folder: DataFolder) -> Config:
             f"{folder.root} was made with {found} nodes; --nodes {wanted} cannot change that"
         )
     return config.replace("this folder", {"server.nodes": found}) if found else config
-
-
-def write_nodes(disk: Disk, path: Path, nodes: Sequence[NodeAddresses]) -> None:
-    """Store the list of nodes."""
-    text = json.dumps({"nodes": [asdict(node) for node in nodes]}, indent=2)
-    disk.replace(path, text.encode() + b"\n")
 
 
 def assign(config: Config, known: Sequence[NodeAddresses]) -> list[NodeAddresses]:

@@ -17,7 +17,7 @@ from atoll.control.location import has_home
 from atoll.data_folder import DataFolder
 from atoll.guest_access import SERVICES_PORT, STORE_PORT
 from atoll.registry import SERVICES
-from atoll.supervisor.nodes import read_nodes
+from atoll.supervisor.node_list import read_nodes
 from atoll.text_files import decode_text
 from atoll.world.own_address import is_loopback, reachable
 

@@ -25,7 +25,7 @@ from atoll.cluster import Cluster, parse_cluster, read_cluster
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError, RefusedError
 from atoll.sealer import Sealer, UnsealError
-from atoll.supervisor.nodes import read_nodes
+from atoll.supervisor.node_list import read_nodes
 from atoll.world import Disk, FileTooLargeError, Random, World, read_file
 from storage.data_folder import StorageFolder
 from storage.device.folder import DeviceFolder

@@ -18,7 +18,7 @@ from atoll.data_folder import DataFolder
 from atoll.errors import RefusedError
 from atoll.node_tls import NodesSettings, with_node_certificate
 from atoll.supervisor.lock import holder
-from atoll.supervisor.nodes import read_nodes
+from atoll.supervisor.node_list import read_nodes
 from atoll.world import World
 from storage.data_folder import StorageFolder
 from storage.device.folder import DeviceFolder

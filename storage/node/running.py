@@ -18,7 +18,7 @@ from atoll.data_folder import DataFolder
 from atoll.errors import NotRunningError, OperatorError
 from atoll.registry import load_registry
 from atoll.supervisor.lock import holder
-from atoll.supervisor.nodes import read_nodes
+from atoll.supervisor.node_list import read_nodes
 from atoll.world import World, real_world
 from storage.model.errors import StoreError
 from storage.model.index import IndexFailedError

@@ -22,14 +22,8 @@ from atoll.feature_record import activate_all, extend_record, read_record, refus
 from atoll.log import get_logger
 from atoll.roles import Bootstrap, RoleContext, ScreenLine
 from atoll.supervisor.lock import holder
-from atoll.supervisor.nodes import (
-    NodeAddresses,
-    assign,
-    instances,
-    read_nodes,
-    supervise_node,
-    write_nodes,
-)
+from atoll.supervisor.node_list import NodeAddresses, read_nodes, write_nodes
+from atoll.supervisor.nodes import assign, instances, supervise_node
 from atoll.ticking import rest
 from atoll.world import Disk, DiskError, World
 from storage.data_folder import StorageFolder

@@ -10,7 +10,7 @@ from atoll.errors import RefusedError
 from atoll.oidc import load_providers
 from atoll.oidc.settings import OidcSettings
 from atoll.roles import Bootstrap
-from atoll.supervisor.nodes import read_nodes
+from atoll.supervisor.node_list import read_nodes
 from atoll.world import World
 from storage.data_folder import StorageFolder
 from storage.placement.device_classes import class_of

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from atoll.data_folder import DataFolder
-from atoll.supervisor.nodes import read_nodes
+from atoll.supervisor.node_list import read_nodes
 from atoll.world import World
 from storage.data_folder import StorageFolder
 from storage.placement.rings_file import read_epoch

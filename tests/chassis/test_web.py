@@ -13,7 +13,7 @@ from atoll.control.gateway import Gateway
 from atoll.control.opening import open_services
 from atoll.data_folder import DataFolder
 from atoll.roles import RoleContext
-from atoll.supervisor.nodes import NodeAddresses, write_nodes
+from atoll.supervisor.node_list import NodeAddresses, write_nodes
 from atoll.world import real_world
 from tests.chassis.asgi_client import Answer, ask
 from tests.chassis.library.api import SERVICE

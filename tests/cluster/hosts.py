@@ -13,7 +13,7 @@ from pathlib import Path
 
 from atoll.config import Config
 from atoll.data_folder import DataFolder
-from atoll.supervisor.nodes import NodeAddresses, write_nodes
+from atoll.supervisor.node_list import NodeAddresses, write_nodes
 from atoll.world import real_world
 from storage.processes.local_cluster import prepare
 from tests.cloud.running_cloud import RunningCloud

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from atoll.supervisor.nodes import NodeAddresses, read_nodes, write_nodes
+from atoll.supervisor.node_list import NodeAddresses, read_nodes, write_nodes
 from atoll.world import real_world
 from tests.cloud.running_cloud import RunningCloud
 

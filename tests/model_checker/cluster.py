@@ -14,7 +14,7 @@ import trio
 
 from atoll.config import load_config
 from atoll.data_folder import DataFolder
-from atoll.supervisor.nodes import read_nodes
+from atoll.supervisor.node_list import read_nodes
 from atoll.world import real_world
 from storage.model.errors import StoreError
 from storage.node.node import open_node

@@ -6,7 +6,7 @@ import subprocess
 from pathlib import Path
 
 from atoll.config import DeviceSettings
-from atoll.supervisor.nodes import NodeAddresses, read_nodes, write_nodes
+from atoll.supervisor.node_list import NodeAddresses, read_nodes, write_nodes
 from benchmarks.load import free_port
 from storage.data_folder import StorageFolder
 from storage.device.space import FREE_RATIO_MIN, floor_bytes
