@@ -51,10 +51,12 @@ def check_json(data: bytes | str, what: str = "The body") -> None:
     """
     encoded = _encode(data)
     marks = _structure(encoded, what)
+    if len(marks.translate(None, b"]}NI")) > VALUES_MAX:
+        raise _too_many(what)
     if (b"N" in marks and b"NaN" in encoded) or (b"I" in marks and b"Infinity" in encoded):
         raise InvalidError(f"{what} is not valid JSON: it contains NaN or Infinity.")
     # Closing brackets beyond the opening ones are a syntax error, at which parsers stop.
-    steps = marks.translate(_STEPS, b",NI")[: 2 * VALUES_MAX]
+    steps = marks.translate(_STEPS, b",NI")
     if len(steps) > DEPTH_MAX and max(accumulate(array("b", steps))) > DEPTH_MAX:
         raise InvalidError(f"{what} is nested more than {DEPTH_MAX} levels deep.")
 
@@ -63,22 +65,25 @@ def _structure(data: bytes, what: str) -> bytes:
     """Return the brackets and commas outside of strings. No step loops over bytes in Python.
 
     Raises:
-        TooLargeError: at the first slice with a value too many. This runs on the event loop,
-            which the rest of a large body would block for nothing.
+        TooLargeError: there are more than the permitted values can need. This is checked after
+            each slice, so that the rest of a large body does not block the event loop.
     """
     if b"\\" in data:
         data = data.replace(b"\\\\", b"").replace(b'\\"', b"")
-    outside: list[bytes] = []
-    quotes = values = 0
+    outside, quotes = bytearray(), 0
     for start in range(0, len(data), _SLICE_BYTES):
         marks = data[start : start + _SLICE_BYTES].translate(None, _IRRELEVANT)
         # After an odd number of quotes, the slice begins within a string.
-        outside.append(b"".join(marks.replace(b'""', b"").split(b'"')[quotes % 2 :: 2]))
+        outside += b"".join(marks.replace(b'""', b"").split(b'"')[quotes % 2 :: 2])
         quotes += marks.count(b'"')
-        values += len(outside[-1].translate(None, b"]}NI"))
-        if values > VALUES_MAX or quotes > 4 * (VALUES_MAX + 1):  # a key and a string per value
-            raise TooLargeError(f"{what} has more than {VALUES_MAX} values.")
-    return b"".join(outside)
+        # Each value needs at most two marks, and the quotes of a key and a string.
+        if len(outside) > 2 * VALUES_MAX or quotes > 4 * (VALUES_MAX + 1):
+            raise _too_many(what)
+    return bytes(outside)
+
+
+def _too_many(what: str) -> TooLargeError:
+    return TooLargeError(f"{what} has more than {VALUES_MAX} values.")
 
 
 def _encode(data: bytes | str) -> bytes:

@@ -32,7 +32,7 @@ def test_values_are_counted():
         parse_json(json.dumps([0] * (VALUES_MAX + 1)))
 
 
-@pytest.mark.parametrize("unit", [b"[", b"0,", b'"a"'])
+@pytest.mark.parametrize("unit", [b"[", b"]", b"N", b"0,", b'"a"'])
 def test_counting_stops_at_the_limit(unit):
     """Each pass over a whole body would block the event loop, and would show here as a copy."""
     text = unit * 8_000_000
