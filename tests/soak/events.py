@@ -101,8 +101,9 @@ def add_node(soak: Soak) -> None:
 
 
 def rotate_master_key(soak: Soak) -> None:
+    """Retiring erases the old key, so an object that the rotation missed becomes unreadable."""
     _wait_for_rings(soak)
-    for step in ("rotate", "retire"):  # a missed object then becomes unreadable
+    for step in ("rotate", "retire"):
         with soak.monitor.limited(f"encryption {step}", DEADLINE_S):
             command(soak.cluster.running()[0], "encryption", step, patience_s=STUCK_S)
 
