@@ -35,7 +35,8 @@ def read_nodes(path: Path) -> list[NodeAddresses]:
     if not path.exists():
         return []
     try:
-        fields = json.loads(path.read_bytes()[:FILE_SIZE_BYTES_MAX])
+        with path.open("rb") as file:
+            fields = json.loads(file.read(FILE_SIZE_BYTES_MAX))
         return [NodeAddresses(**one) for one in fields["nodes"]]
     except (ValueError, KeyError, TypeError) as error:
         raise OperatorError(f"{path}: damaged: {error}") from error
