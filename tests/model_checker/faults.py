@@ -71,10 +71,10 @@ def rotate_master_key(cluster: Cluster) -> None:
         assert done.returncode == 0, done.stdout + done.stderr
 
 
-def rotate_cluster_keys(cluster: Cluster) -> None:
+def rotate_cluster_keys(cluster: Cluster, patience_s: float = DEADLINE_S) -> None:
     """Replace the cluster's secret, which needs all nodes. Swift's clients must log in again."""
     cluster.revoked_s = math.inf
-    done = cluster.running()[0].atoll("cluster", "rotate-keys", "--yes", patience_s=DEADLINE_S)
+    done = cluster.running()[0].atoll("cluster", "rotate-keys", "--yes", patience_s=patience_s)
     assert done.returncode == 0, done.stdout + done.stderr
     cluster.revoked_s = time.monotonic()
 

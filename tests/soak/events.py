@@ -22,8 +22,8 @@ from tests.soak.soak import OFFSITE, Soak
 from tests.soak.volumes import Guest
 
 STUCK_S = 3 * PATIENCE_S
-"""A ring change or rotation this long ends the run at once. One that is only slow fails the run at
-its end, so that it hides no worse fault."""
+"""A ring change or a step of a key rotation this long ends the run at once. One that is only slow
+fails the run at its end, so that it hides no worse fault."""
 
 
 def kill_node(soak: Soak) -> None:
@@ -109,7 +109,8 @@ def rotate_master_key(soak: Soak) -> None:
 
 
 def rotate_cluster_keys(soak: Soak) -> None:
-    faults.rotate_cluster_keys(soak.cluster)
+    with soak.monitor.limited("cluster rotate-keys", DEADLINE_S):
+        faults.rotate_cluster_keys(soak.cluster, STUCK_S)
     follow(soak.standby, soak.cluster)
 
 
