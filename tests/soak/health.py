@@ -4,7 +4,7 @@ import re
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from tests.model_checker.model import Unavailable, Violation
+from tests.model_checker.model import Violation
 
 IMPOSSIBLE = {"objects_lost", "volume_lost", "unreadable", "master_key", "feature_missing"}
 """No event justifies these, so the run does not wait for them to disappear."""
@@ -18,10 +18,6 @@ _SHORT = frozenset(
     | {"offsite_backup", "replication_lag"}
 )
 _DOWN = _SHORT | {"last_copy", "repair_pending", "repair_held"}
-
-
-class LateError(Unavailable):
-    """Only checks of `LATE` contradict the injected state."""
 
 
 class State(NamedTuple):

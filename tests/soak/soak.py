@@ -129,8 +129,10 @@ class Soak:
 
     def expect_health(self, state: health.State) -> None:
         """Wait until `atoll health` reports this state, and nothing else."""
+        was_only_late = False
 
         def poll() -> None:
+            nonlocal was_only_late
             done = self.survivor.atoll("health", "--json", patience_s=DEADLINE_S)
             expect("errors of atoll health", done.stderr, "")
             result = json.loads(done.stdout)
@@ -143,13 +145,13 @@ class Soak:
                 actual = actual.allowing("replication_lag")
             if problems := health.contradictions(actual, result):
                 time.sleep(2)  # the command competes with the repair for the CPU
-                is_other = health.contradictions(actual.allowing(*health.LATE), result)
-                raise (Unavailable if is_other else health.LateError)("; ".join(problems))
+                was_only_late |= not health.contradictions(actual.allowing(*health.LATE), result)
+                raise Unavailable("; ".join(problems))
 
         try:
             retry(poll, deadline_s=HEALTH_DEADLINE_S)
         except Violation as error:
-            if not isinstance(error.__cause__, health.LateError):
+            if not (was_only_late and isinstance(error.__cause__, Unavailable)):
                 raise
             # The run has failed, but on a slow machine it can still make its other checks.
             self.monitor.add_overrun(str(error))

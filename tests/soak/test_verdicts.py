@@ -114,15 +114,18 @@ def test_an_overrun_fails_the_run_at_its_end():
         monitor.check_overruns()
 
 
+def warnings(*checks):
+    reasons = [{"check": check, "message": check} for check in checks]
+    return Mock(stdout=json.dumps({"verdict": "warning", "reasons": reasons}), stderr="")
+
+
 def soak_with_warnings(monkeypatch, *checks):
     from tests.soak import soak
 
     monkeypatch.setattr(soak, "HEALTH_DEADLINE_S", 0)
     monkeypatch.setattr(soak.time, "sleep", lambda _: None)
-    reasons = [{"check": check, "message": check} for check in checks]
-    done = Mock(stdout=json.dumps({"verdict": "warning", "reasons": reasons}), stderr="")
     run = soak.Soak(Mock(tight_devices=list), Mock(), Mock(), Path("unused"), 1)
-    run.survivor = Mock(atoll=Mock(return_value=done))
+    run.survivor = Mock(atoll=Mock(return_value=warnings(*checks)))
     return run
 
 
@@ -132,6 +135,18 @@ def test_late_background_work_is_an_overrun(monkeypatch):
     for _ in range(2):
         run.expect_health(health.HEALTHY)
     run.monitor.add_overrun.assert_called_once()
+
+
+@pytest.mark.long
+def test_a_brief_warning_during_late_background_work_is_an_overrun(monkeypatch):
+    run = soak_with_warnings(monkeypatch)
+    monkeypatch.setattr("tests.soak.soak.HEALTH_DEADLINE_S", 240)
+    clock = Mock(monotonic=Mock(side_effect=[0, 200, 400]))
+    monkeypatch.setattr("tests.model_checker.client.time", clock)
+    late = "replication_lag"
+    run.survivor.atoll.side_effect = [warnings(late), warnings(late, "copies_missing")]
+    run.expect_health(health.HEALTHY)
+    assert "copies_missing" in run.monitor.add_overrun.call_args.args[0]
 
 
 @pytest.mark.long
