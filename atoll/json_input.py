@@ -65,8 +65,9 @@ def _structure(data: bytes, what: str) -> bytes:
     """Return the brackets and commas outside of strings. No step loops over bytes in Python.
 
     Raises:
-        TooLargeError: there are more than the permitted values can need. This is checked after
-            each slice, so that the rest of a large body does not block the event loop.
+        TooLargeError: there are more brackets, commas or quotes than `VALUES_MAX` values need. To
+            block the event loop less, this is checked after each slice; only escapes are removed
+            from the whole text first.
     """
     if b"\\" in data:
         data = data.replace(b"\\\\", b"").replace(b'\\"', b"")
