@@ -127,11 +127,7 @@ class Repairs:
         if debt.is_of_replaced and may_resend:
             return Finding.UNSETTLED  # its writer may send the record again, with a new timestamp
         try:
-            with self._epochs.request():
-                voters = self._placement.object(debt.policy, debt.name_hash)
-                found = await self._voters.read(
-                    voters, lambda replica: replica.read(reads.RECORDS, debt.prefix), everyone=True
-                )
+            voters, found = await self._read_records(debt)
         except UnavailableError:
             return Finding.UNSETTLED
         holders = [
@@ -153,6 +149,26 @@ class Repairs:
             return Finding.UNREFERENCED if is_unknown else Finding.UNSETTLED
         await self._drop(debt, policy)
         return Finding.DROPPED
+
+    async def _read_records(
+        self, debt: FragmentDebt
+    ) -> tuple[Sequence[int], Mapping[int, Sequence[ObjectRecord]]]:
+        """Return the voters of a write, and the records of those that answer: a majority."""
+        with self._epochs.request():
+            voters = self._placement.object(debt.policy, debt.name_hash)
+            return voters, await self._voters.read(
+                voters, lambda replica: replica.read(reads.RECORDS, debt.prefix), everyone=True
+            )
+
+    async def _is_superseded(self, prefix: bytes, record: ObjectRecord) -> bool:
+        """Return whether a majority confirms that a record was deleted or replaced."""
+        debt = FragmentDebt(prefix + record.payload_id, b"", record.created, record.is_null, ())
+        try:
+            voters, found = await self._read_records(debt)
+        except UnavailableError:
+            return False
+        successors = sum(_is_past(records, debt, [record]) for records in found.values())
+        return successors >= majority(len(voters))
 
     def _may_outrank(self, debt: FragmentDebt, record: ObjectRecord) -> bool:
         """Return whether a write, if it was resent to a silent voter, could replace an object."""
@@ -200,7 +216,8 @@ class Repairs:
                     await self._remove_duplicate(other, ask, epoch)
         count = sum(bool(number in made or _holders(known, number)) for number in numbers)
         if count < fragments.data_count and known.keys() >= set(own):
-            return Finding.LOST
+            # The record may come from a voter that missed a change, or from before the change.
+            return Finding.UNSETTLED if await self._is_superseded(prefix, record) else Finding.LOST
         return Finding.WHOLE if count == len(numbers) else Finding.SHORT
 
     async def _remove_duplicate(self, device: int, ask: DropFragments, epoch: int) -> None:

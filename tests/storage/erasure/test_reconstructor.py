@@ -357,3 +357,24 @@ async def test_a_sweep_looks_up_several_partitions_at_once(autojump_clock, monke
         await Keeper(store).sweep()
         at_once = max(Counter(started_s).values()) / len(store.memory.devices)
         assert 1 < at_once <= LOOKUPS_PER_DEVICE
+
+
+@pytest.mark.parametrize("change", ["delete", "overwrite", "none"])
+async def test_the_outdated_record_of_a_voter_that_was_away_is_no_loss(change):
+    async with coded() as store:
+        record, keeper = await store.put("o", some_bytes(5000)), Keeper(store)
+        pull(store, store.memory.placement.object(store.container.policy, store.prefix("o")[2:])[0])
+        later(store, RESENT_S_MAX)  # or the first write could still return, and keep its fragments
+        if change == "delete":
+            await store.memory.store.delete_object(store.container, "o")
+        elif change == "overwrite":
+            await store.put("o", some_bytes(6000))
+        else:
+            for number in (1, 2, 3):
+                device = store.memory.devices[store.devices("o")[number]].replica
+                drop = DropFragments(store.container.policy, store.prefix("o")[2:], record.write_id)
+                await device.commit([drop], 5.0)
+        await keeper.settle()
+        bring_back(store)
+        assert len(places(store, record)) < 4
+        assert (await keeper.sweep()).lost == (change == "none")
