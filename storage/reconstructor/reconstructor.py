@@ -62,7 +62,8 @@ class ReconstructionReport:
         settled: debts that were settled.
         made: fragments that were rebuilt.
         dropped: writes that no record refers to, whose fragments were removed.
-        unsettled: writes for which it is not known yet whether they are valid.
+        unsettled: writes for which it is not known yet whether they are valid, or whose record
+            turned out to be outdated.
         misplaced: those of them that a voter may know, and whose fragments are not where the rings
             place them. A record that arrives later names the devices of its fragments itself.
     """

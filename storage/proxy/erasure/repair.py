@@ -69,7 +69,7 @@ class Finding(Enum):
     DROPPED = "dropped"
     """No record names the write, so its fragments were removed."""
     UNSETTLED = "unsettled"
-    """It is not known yet whether the write counts."""
+    """It is not known yet whether the write counts, or its record turned out to be outdated."""
     UNREFERENCED = "unreferenced"
     """No voter has a record of the write, but it is too young for its fragments to be removed."""
 
@@ -130,12 +130,7 @@ class Repairs:
             voters, found = await self._read_records(debt)
         except UnavailableError:
             return Finding.UNSETTLED
-        holders = [
-            record
-            for records in found.values()
-            for record in records
-            if record.payload_id == debt.write_id and record.is_visible
-        ]
+        holders = _records_of_write(found, debt.write_id)
         needed = majority(len(voters))
         if len(holders) >= needed:
             return await self.repair(debt.prefix, holders[0], also=debt.devices)
@@ -167,7 +162,8 @@ class Repairs:
             voters, found = await self._read_records(debt)
         except UnavailableError:
             return False
-        successors = sum(_is_past(records, debt, [record]) for records in found.values())
+        holders = [record, *_records_of_write(found, record.payload_id)]
+        successors = sum(_is_past(records, debt, holders) for records in found.values())
         return successors >= majority(len(voters))
 
     def _may_outrank(self, debt: FragmentDebt, record: ObjectRecord) -> bool:
@@ -369,6 +365,18 @@ def debt_of(fragment: Fragment, device: int) -> FragmentDebt:
     """Return a debt for a fragment that needs attention, but for which no device has a debt."""
     prefix = object_prefix(fragment.policy, fragment.name_hash)
     return FragmentDebt(prefix + fragment.write_id, b"", b"", is_null=False, devices=(device,))
+
+
+def _records_of_write(
+    found: Mapping[int, Sequence[ObjectRecord]], write_id: bytes
+) -> list[ObjectRecord]:
+    """Return the voters' visible records of a write; they differ if it was sent again."""
+    return [
+        record
+        for records in found.values()
+        for record in records
+        if record.payload_id == write_id and record.is_visible
+    ]
 
 
 def _is_past(

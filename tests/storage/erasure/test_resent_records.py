@@ -5,7 +5,7 @@ from functools import partial
 import pytest
 import trio
 
-from storage.model.mutation import Authority, PutObject
+from storage.model.mutation import Authority, DropFragments, PutObject
 from storage.proxy.erasure.repair import debt_of
 from storage.replica import reads
 from tests.storage.erasure.erasure_env import coded, some_bytes
@@ -86,3 +86,12 @@ async def test_a_silent_voter_may_hold_a_resent_record(autojump_clock, store):
     await put(store, b"newer than any resent record")
     await Keeper(store).settle()
     assert list(store.held("o", record.write_id)) == [silent]
+
+
+async def test_a_resent_record_does_not_hide_the_loss_of_its_fragments(autojump_clock, store):
+    record, devices = await put(store, DATA), store.devices("o")
+    await resend(store, record, devices[1:3])
+    drop = DropFragments(store.container.policy, store.prefix("o")[2:], record.write_id)
+    for device in devices[3:]:
+        await store.memory.devices[device].replica.commit([drop], 5)
+    assert (await Keeper(store).sweep()).lost == 1
