@@ -12,7 +12,7 @@ without a prepare phase: it replaces whatever is there, so it need not read that
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 import trio
 
@@ -21,7 +21,7 @@ from storage.model.errors import UnavailableError
 from storage.model.mutation import Mutation, Promise, Status
 from storage.model.timestamp import Timestamp
 from storage.proxy.agreement.context import EngineContext
-from storage.proxy.agreement.quorum import Verdict
+from storage.proxy.agreement.quorum import Tally, Verdict, majority
 
 PAUSE_S_MIN = 0.001
 """The shortest pause before a retry: leaders that retry at once would keep outvoting each other."""
@@ -60,21 +60,29 @@ class Ballots:
         self._attempts_max = context.settings.attempts_max
 
     async def prepare(
-        self, key: bytes, numbers: Sequence[int], *, is_deletion: bool = False
+        self,
+        key: bytes,
+        numbers: Sequence[int],
+        *,
+        is_deletion: bool = False,
+        without: Collection[int] = (),
     ) -> Ballot:
         """Begin a round: get promises from a majority of the voters. On cancel: nothing is lost.
 
         Args:
             is_deletion: see `storage.model.mutation.Promise`.
+            without: voters that are not asked; the majority must come from the others.
 
         Raises:
             UnavailableError: too few voters answer, or too many rounds compete.
         """
+        asked = [number for number in numbers if number not in without]
         for attempt in range(self._attempts_max):
             began = trio.current_time()
             timestamp = self._clock.now()
             ask: list[Mutation] = [Promise(key, timestamp, is_deletion)]
-            votes = await self._voters.write(dict.fromkeys(numbers, ask), numbers)
+            tally = Tally(asked, majority(len(numbers)))
+            votes = await self._voters.write(dict.fromkeys(asked, ask), tally)
             if votes.verdict is Verdict.ENOUGH:
                 return Ballot(timestamp, votes.accepted_by())
             if votes.refusal is Status.AHEAD:

@@ -60,9 +60,12 @@ class Capacity:
         self, numbers: Collection[int], voter_count: int, probe: Mutation = NEW_DATA
     ) -> None:
         """Do `require` for a write to some voters, but only if too many were full."""
-        reachable = self._reachable(numbers)
-        if len(reachable - self.full) < majority(voter_count):
-            await self._probe(reachable, voter_count, probe)
+        if not self.has_majority(numbers, voter_count):
+            await self._probe(self._reachable(numbers), voter_count, probe)
+
+    def has_majority(self, numbers: Collection[int], voter_count: int) -> bool:
+        """Return whether enough of some voters are reachable and not known to be full."""
+        return len(self._reachable(numbers) - self.full) >= majority(voter_count)
 
     def _reachable(self, numbers: Collection[int]) -> set[int]:
         replicas = self._voters.replicas

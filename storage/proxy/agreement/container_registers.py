@@ -193,12 +193,22 @@ class ContainerRegisters:
         sent: ContainerRecord | None = None
         before: ContainerRecord | None = None
         capacity = Capacity(self._voters)
-        prepare = partial(self._ballots.prepare, name_hash, numbers, is_deletion=is_deletion)
+        excluded: set[int] = set()
+        prepare = partial(
+            self._ballots.prepare, name_hash, numbers, is_deletion=is_deletion, without=excluded
+        )
         for attempt in range(self._attempts_max):
             began = trio.current_time()
             try:
                 ballot = await capacity.probe_during(numbers, prepare)
-                held = await self._see(name_hash, numbers, ballot, is_change=True)
+                try:
+                    held = await self._see(name_hash, numbers, ballot, is_change=True)
+                except StoreFullError as error:
+                    has_majority = capacity.has_majority(numbers, len(numbers))
+                    if excluded or not capacity.full or not has_majority:
+                        raise
+                    excluded.update(capacity.full)
+                    raise OutvotedError("a full voter promised before one with space") from error
                 if ballot.is_spent or (held is not None and held.latest >= ballot.timestamp):
                     raise OutvotedError("another change had to be finished first")
                 if sent is not None and held is not None and _has_counted(sent, held):

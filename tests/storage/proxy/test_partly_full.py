@@ -152,3 +152,40 @@ async def test_a_write_that_may_use_the_reserve_stays_on_its_devices_if_all_are_
         for number in range(4):
             with memory.devices[number].index.snapshot() as snapshot:
                 assert any(snapshot.scan("fragments", b"")) == (number in primaries)
+
+
+def delay_commits(device):
+    """Make a voter so slow that the other two are the majority of every round."""
+    commit = device.replica.commit
+
+    async def slow_commit(group, deadline_s):
+        await trio.sleep(2)
+        return await commit(group, deadline_s)
+
+    device.replica.start_commit, device.replica.commit = lambda *_: None, slow_commit
+
+
+async def test_a_bucket_changes_while_one_voter_is_full_and_one_is_slow(bucket, autojump_clock):
+    memory = bucket.memory
+    numbers = memory.placement.container(memory.hasher("a", "c"))
+    full, slow, _ = (memory.devices[number] for number in numbers)
+    full.writer._reserve_bytes = 2**62  # with half of its reserve left, it would take the record
+    await bucket.store.update_container("a", "c", {"x-container-meta-a": "missed"})
+    delay_commits(slow)
+    await bucket.store.update_container("a", "c", {"x-container-meta-b": "new"})
+    assert len((await bucket.store.container("a", "c")).metadata) == 2
+
+
+@pytest.mark.sample(bucket=["3 of 7"])
+@pytest.mark.parametrize("write", WRITES)
+@pytest.mark.parametrize("versioned", [Versioning.OFF, Versioning.ENABLED])
+async def test_an_object_changes_while_one_voter_is_full_and_one_is_slow(
+    bucket, write, versioned, autojump_clock
+):
+    bucket.versioned = versioned
+    bucket.voters[0].writer._reserve_bytes = 2**62
+    await bucket.put(b"missed")
+    before = await bucket.state()
+    delay_commits(bucket.voters[1])
+    await WRITES[write](bucket)
+    assert await bucket.state() != before
