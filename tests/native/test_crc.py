@@ -6,6 +6,7 @@ import array
 import mmap
 import zlib
 from collections.abc import Callable
+from random import Random
 
 import numpy
 import pytest
@@ -19,8 +20,9 @@ from native.reference import ReferenceKernels
 REFERENCE = ReferenceKernels()
 KINDS = st.sampled_from(CrcKind)
 # Long enough for every loop of every kernel, two chunks of 4 KiB included.
-DATA = st.integers(0, 9000).flatmap(
-    lambda size: st.randoms(use_true_random=False).map(lambda random: random.randbytes(size))
+# The bytes come from a seed, because Hypothesis discards examples that draw so many.
+DATA = st.builds(
+    lambda seed, size: Random(seed).randbytes(size), st.integers(), st.integers(0, 9000)
 )
 
 PUBLISHED = [
