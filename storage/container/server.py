@@ -51,11 +51,14 @@ def put(txn: Transaction, ask: PutContainer) -> Decision:
     """Store a new state of a container, from a round of agreement or copied from another device."""
     held, record = read_container(txn.batch, ask.name_hash), ask.record
     latest = ZERO if held is None else held.latest
+    is_stale = held is not None and newer_container(held, record) is held
+    if is_stale and ask.is_decided and ZERO < txn.barred_since(ask.name_hash) <= record.latest:
+        return Decision(ACCEPTED, lambda: _update_promise(txn, ask))
     if record == held:
         return Decision(ACCEPTED)
     if ask.expected is not None and ask.expected != latest:
         return Decision(Outcome(Status.CONFLICT, latest))
-    if held is not None and newer_container(held, record) is held:
+    if is_stale:
         return Decision(Outcome(Status.STALE, latest))
     promised = txn.promised(ask.name_hash)
     if txn.is_ahead(record.latest) and not ask.is_decided:
@@ -65,14 +68,29 @@ def put(txn: Transaction, ask: PutContainer) -> Decision:
         return Decision(Outcome(Status.PROMISED, promised))
 
     def effect() -> None:
-        if record.latest >= promised != ZERO:
-            txn.keep_promise(ask.name_hash)
+        if promised != ZERO:
+            _update_promise(txn, ask)
         if held is None or held.id != record.id:
             txn.start_counters(record.id)
             txn.start_counters(versions_id(record.id))
         _store(txn, ask.account_hash, ask.name_hash, held, record)
 
     return Decision(ACCEPTED, effect)
+
+
+def _update_promise(txn: Transaction, ask: PutContainer) -> None:
+    """Remove what a record makes unnecessary: the ban on new rows, and the promise.
+
+    A newer record does not lift the ban until a majority holds it. Until then, a reader may still
+    complete the deletion from a tombstone on another device.
+    """
+    barred = txn.barred_since(ask.name_hash)
+    if barred > (ask.record.latest if ask.is_decided else ask.record.created):
+        return
+    if ask.record.latest >= txn.promised(ask.name_hash):
+        txn.keep_promise(ask.name_hash)
+    elif barred != ZERO:
+        txn.lift_ban(ask.name_hash)
 
 
 def delete(txn: Transaction, ask: DeleteContainer) -> Decision:
@@ -112,7 +130,7 @@ def put_row(txn: Transaction, ask: PutRow) -> Decision:
     owner = (read_account if is_account else read_container)(txn.batch, ask.owner_hash)
     if owner is None or not (owner.alive or ask.row.deleted):
         return Decision(Outcome(Status.GONE))
-    if not (is_account or ask.row.deleted) and txn.barred_since(ask.owner_hash) > owner.latest:
+    if not (is_account or ask.row.deleted) and txn.barred_since(ask.owner_hash) > owner.created:
         return Decision(Outcome(Status.BARRED))
     is_version = not is_account and ask.owner_id == versions_id(owner.id)
     if not is_version and ask.owner_id != owner.id:

@@ -230,6 +230,11 @@ class Transaction:
         """Remove a promise that is not needed: nothing older can replace the record any more."""
         self.batch.delete(PROMISES, key)
 
+    def lift_ban(self, container_hash: bytes) -> None:
+        """Accept a container's rows again, but keep the promise of its latest round."""
+        promise = self.promised(container_hash), ZERO
+        self.batch.put(PROMISES, container_hash, pack(container_hash, promise))
+
     def delete(self, table: str, key: bytes) -> None:
         """Remove an entry, if it exists."""
         self.batch.delete(table, key)

@@ -152,7 +152,8 @@ class PutContainer(NamedTuple):
 
     Attributes:
         expected: if given, the `latest` that the present record must have; `ZERO` for no record.
-        is_decided: whether a majority holds the record, so that no promise prevents storing it.
+        is_decided: whether a majority holds the record, so that no promise prevents storing it,
+            and the ban of an earlier deletion ends.
         ballot: as in `PutObject`.
     """
 
@@ -309,8 +310,8 @@ class Promise(NamedTuple):
 
     Attributes:
         ballot: greater than any that was promised before.
-        is_deletion: only for a container, which then takes no rows until its record is newer than
-            the ballot.
+        is_deletion: only for a container, which then accepts no rows until it gets a decided record
+            that is not older than the ballot, or is created again.
     """
 
     key: bytes

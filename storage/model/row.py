@@ -101,6 +101,8 @@ class Row(NamedTuple):
 class Counters(NamedTuple):
     """The totals over the rows that this replica holds.
 
+    They have their own table, so a PUT rewrites 60 bytes instead of the container's metadata.
+
     Attributes:
         rows: number of living rows that clients see.
         objects: their total.

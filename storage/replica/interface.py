@@ -34,6 +34,10 @@ class ReplicaFailedError(UnavailableError):
         super().__init__(f"device {device}: {reason}")
 
 
+class ReadNotOfferedError(ReplicaFailedError):
+    """The replica's node runs an older release, which lacks an optional read."""
+
+
 def is_too_large(error: UnavailableError) -> bool:
     """Return whether a read failed because its answer exceeds the largest message between nodes."""
     # The protocol has no error number for this, but all releases use these words.

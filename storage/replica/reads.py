@@ -11,6 +11,7 @@ from itertools import islice
 from typing import Any, Final, Generic, NamedTuple, TypeVar, TypeVarTuple
 
 from atoll.world import DiskError
+from storage.container.bans import BanPage, read_bans
 from storage.container.shards import SourcePage, Survey, continue_survey, read_source_page
 from storage.container.stretch import RowStretch, read_row_stretch
 from storage.device.change_log import LogPage, read_log
@@ -320,6 +321,9 @@ RECORDS = Read("records", read_records, (plain,), many(OBJECT))
 CONTAINER = Read("container", read_container, (plain,), maybe(named(ContainerRecord)))
 """A container's record, even if it is deleted."""
 
+BANS = Read("bans", read_bans, (plain,), named(BanPage), is_vote=False, is_optional=True)
+"""One page of the containers whose new rows the device refuses."""
+
 ACCOUNT = Read("account", read_account, (plain,), maybe(named(AccountRecord)))
 """An account's record, even if it is deleted."""
 
@@ -553,6 +557,6 @@ FRAGMENT_DEBTS = Read("fragment_debts", read_debts, (plain, plain), many(named(F
 
 SCANS: Final[set[object]] = {
     RANGE_STATES.function, SUBRANGE_STATES.function, SHARED_DIGESTS.function,
-    RANGE_DIGESTS.function, RANGES.function, STRETCH.function, ROW_STRETCH.function,
+    RANGE_DIGESTS.function, RANGES.function, STRETCH.function, ROW_STRETCH.function, BANS.function,
 }  # fmt: skip
 """The functions of the reads that run through `storage.replica.scans`."""

@@ -37,6 +37,7 @@ from storage.proxy.store import Store
 from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
 from storage.replica.local import LocalReplica
+from storage.replicator.bans import BanRepair
 from storage.replicator.object_repair import ObjectRepair
 from storage.replicator.row_repair import RowRepair
 from storage.replicator.shares import fellow_voters, shared_ranges, voters_to_join
@@ -112,6 +113,7 @@ class Replicator:
         self._settle_ms = int(settle_s * 1000)
         self._objects = ObjectRepair(store, placement, replicas, local, duty)
         self._rows = RowRepair(store, placement, replicas, local, duty)
+        self._bans = BanRepair(store, local, self._epochs)
         self._unfilled_since_s = world.clock.monotonic_s()
 
     def expect_all(self) -> None:
@@ -137,12 +139,18 @@ class Replicator:
                 await sum_subranges(self._local, int.from_bytes(ring))
         report = ReplicationReport()
         differing: Differing = {}
-        for peer, shares in self._shares().items():
+        with isolate(f"the bans of device {self._local.number}"):
+            await self._bans.lift(at_milliseconds(self._now_ms() - self._settle_ms))
+        shared = self._shares()
+        for peer, shares in shared.items():
             compare = partial(self._compare, shares=shares, differing=differing, report=report)
             await self._attempt(peer, report, compare)
         if differing:
             works = (self._pull_all_collections, self._pull_all_objects)
             await work_off(works, lambda work: work(differing, report), len(works))
+        if not report.records_failed:  # no earlier, because a ban also keeps out copies of rows
+            for peer in shared:
+                await self._attempt(peer, report, partial(self._inherit_bans, report=report))
         return report
 
     def _shares(self) -> dict[int, list[Share]]:
@@ -155,6 +163,9 @@ class Replicator:
                 found.setdefault(peer, []).append((ring, mask))
         latencies = self._store.records.context.voters.latencies.payloads
         return {peer: found[peer] for peer in latencies.fastest_first(found)}
+
+    async def _inherit_bans(self, peer: Replica, report: ReplicationReport) -> None:
+        report.records_failed += await self._bans.inherit(peer)
 
     async def _compare(
         self, peer: Replica, shares: list[Share], differing: Differing, report: ReplicationReport

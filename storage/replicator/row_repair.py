@@ -181,6 +181,7 @@ class RowRepair:
         if container is None:
             return report
         account_hash = self._store.hasher(container.account)
+        # One peer's record is decided too: with the device's copy, both voters have it.
         await self._take([PutContainer(account_hash, name_hash, container, is_decided=True)])
         if is_retired(container):
             return report  # each device purges these rows

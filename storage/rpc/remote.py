@@ -20,7 +20,7 @@ from storage.model.object import ObjectRecord
 from storage.placement.epochs import Epochs
 from storage.replica.decoding import Decode, plain
 from storage.replica.fragment_upload import upload_fragment
-from storage.replica.interface import ReplicaFailedError, UploadMode
+from storage.replica.interface import ReadNotOfferedError, ReplicaFailedError, UploadMode
 from storage.replica.reads import Answer, Arguments, Read
 from storage.rpc import errors
 from storage.rpc.connection import Call, Reply
@@ -106,8 +106,10 @@ class RemoteReplica:
         """Have the device's node answer from the index."""
         if what.is_optional:
             hello = self._peer.hello
-            if hello is None or what.name not in hello.features:
-                raise ReplicaFailedError(self._number, f"its node does not offer {what.name}")
+            if hello is None:
+                raise ReplicaFailedError(self._number, "its node is not connected")
+            if what.name not in hello.features:
+                raise ReadNotOfferedError(self._number, f"its node does not offer {what.name}")
         try:
             answer: Answer = await self._ask(what.name, what.answer, arguments)
         except errors.RpcError as error:

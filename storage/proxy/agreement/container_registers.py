@@ -2,9 +2,9 @@
 
 A change is judged on the newest record that a majority of the container's voters knows, and
 replaces that record as a whole. A deletion works the same way. A voter that promised a deletion
-takes no new rows until a newer record shows how the deletion ended. The rows are counted after that
-promise. So no acknowledged row is lost with its container, and a reader who finds a deletion half
-done can always finish it.
+accepts no new rows until it is told that a majority has a later record. The rows are counted after
+that promise. So no acknowledged row is lost with its container, and a reader who finds a deletion
+half done can always finish it.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from storage.proxy.agreement.capacity import Capacity
 from storage.proxy.agreement.coalescing import Coalescing
 from storage.proxy.agreement.commits import Votes
 from storage.proxy.agreement.context import EngineContext
-from storage.proxy.agreement.quorum import Verdict, in_majority, majority
+from storage.proxy.agreement.quorum import Tally, Verdict, in_majority, majority
 from storage.replica import reads
 
 REPAIR_PATIENCE_S = 0.25
@@ -43,6 +43,9 @@ Change = Callable[[ContainerRecord | None, Timestamp, Sequence[int]], Awaitable[
 
 The last argument lists the voters that take no rows meanwhile, if that was asked for.
 """
+
+_Replacement = tuple[ContainerRecord | None, ContainerRecord]
+"""A container's record before and after a change."""
 
 _LAGGING = Branch("container: brought to replicas that missed it")
 _UNFINISHED = Branch("container: an unfinished change was brought to a majority by a reader")
@@ -86,14 +89,15 @@ class ContainerRegisters:
     async def _newest(self, name_hash: bytes, *, everyone: bool = False) -> ContainerRecord | None:
         numbers = self._placement.container(name_hash)
         ballot = None
+        full: set[int] = set()
         for attempt in range(self._attempts_max):
             began = trio.current_time()
             try:
-                return await self._see(name_hash, numbers, ballot, everyone=everyone)
+                return await self._see(name_hash, numbers, ballot, full, everyone=everyone)
             except OutvotedError:
                 _LED.reached()
                 await self._ballots.pause(attempt, began)
-                ballot = await self._ballots.prepare(name_hash, numbers)
+                ballot = await self._ballots.prepare(name_hash, numbers, without=full)
         raise UnavailableError("too many writers at once")
 
     async def _see(
@@ -101,6 +105,7 @@ class ContainerRegisters:
         name_hash: bytes,
         numbers: Sequence[int],
         ballot: Ballot | None,
+        full: set[int],
         *,
         everyone: bool = False,
         is_change: bool = False,
@@ -110,9 +115,13 @@ class ContainerRegisters:
         If full devices refuse that, a plain read returns the record on which a majority agrees, as
         if it had asked only them. Otherwise nobody could delete objects to make room.
 
+        Args:
+            full: collects the devices that refused the record, for the next round to leave out.
+
         Raises:
             UnavailableError: too few replicas answer, or accept that record.
-            OutvotedError: another round came between, or this ballot is spent.
+            OutvotedError: another round came between, or one without the full devices may succeed.
+            StoreFullError: only for a change: too few devices have space for that record.
         """
         needed = majority(len(numbers))
         found = await self._voters.read(
@@ -138,18 +147,22 @@ class ContainerRegisters:
         if ballot is not None:
             ballot.is_spent = True
             record, lagging, agreeing = _renewed(record, ballot.timestamp), list(found), set()
-        votes = await self._tell(name_hash, record, lagging, ballot)
-        if len(agreeing.union(votes.accepted_by())) < needed:
-            holder = None if everyone or is_change else in_majority(found, needed)
-            if holder is not None and votes.refused_by(Status.FULL):
-                _PASSED_OVER.reached()
-                return found[holder]
-            if is_change and votes.refusal is Status.FULL:
-                raise StoreFullError("the devices are full")
-            is_outvoted = votes.refused_by(Status.PROMISED) or votes.refused_by(Status.STALE)
-            error = OutvotedError if is_outvoted else UnavailableError
-            raise error("too few replicas take what one of them knows")
-        return record
+        holder = None if everyone or is_change else in_majority(found, needed)
+        # A reader that can do without the record does not wait for a slow voter beside a full one.
+        missing = needed - len(agreeing) if holder is None else None
+        votes = await self._tell(name_hash, record, lagging, ballot, needed=missing)
+        if len(agreeing.union(votes.accepted_by())) >= needed:
+            return record
+        refusing = votes.refused_by(Status.FULL)
+        if holder is not None and refusing:
+            _PASSED_OVER.reached()
+            return found[holder]
+        full.update(refusing)
+        if refusing and not Capacity(self._voters).has_majority(set(numbers) - full, len(numbers)):
+            raise (StoreFullError if is_change else UnavailableError)("the devices are full")
+        is_outvoted = votes.refused_by(Status.PROMISED) or votes.refused_by(Status.STALE)
+        error = OutvotedError if is_outvoted or (ballot and refusing) else UnavailableError
+        raise error("too few replicas take what one of them knows")
 
     async def _tell(
         self,
@@ -159,7 +172,9 @@ class ContainerRegisters:
         ballot: Ballot | None = None,
         *,
         is_decided: bool = False,
+        needed: int | None = None,
     ) -> Votes:
+        """Send a record; wait until `needed` devices accept it, by default a majority of these."""
         ask = PutContainer(
             self._hasher(record.account),
             name_hash,
@@ -169,7 +184,7 @@ class ContainerRegisters:
         )
         group: list[Mutation] = [ask]
         groups = dict.fromkeys(numbers, group)
-        return await self._voters.write(groups, list(groups))
+        return await self._voters.write(groups, Tally(groups, needed))
 
     async def change(
         self, name_hash: bytes, change: Change, *, is_deletion: bool = False
@@ -187,55 +202,59 @@ class ContainerRegisters:
             UnavailableError: nothing changed: too few replicas answer, or too many writers compete.
             StoreFullError: nothing changed: the devices are full.
         """
+        before, after = await self._replace(name_hash, change, is_deletion=is_deletion)
+        if is_deletion and len(numbers := self._placement.container(name_hash)) > 1:
+            ask = PutContainer(self._hasher(after.account), name_hash, after, is_decided=True)
+            for number in numbers:  # no need to wait: this only lets the voters delete their bans
+                self._voters.offer(number, [ask])
+        return before
+
+    async def _replace(
+        self, name_hash: bytes, change: Change, *, is_deletion: bool = False
+    ) -> _Replacement:
+        """Like `change`, but also return a decided record that includes the change."""
         numbers = self._placement.container(name_hash)
         if len(numbers) == 1:
             return await self._swap(name_hash, numbers[0], change)
-        sent: ContainerRecord | None = None
-        before: ContainerRecord | None = None
+        unconfirmed: list[_Replacement] = []
         capacity = Capacity(self._voters)
-        excluded: set[int] = set()
+        full: set[int] = set()
         prepare = partial(
-            self._ballots.prepare, name_hash, numbers, is_deletion=is_deletion, without=excluded
+            self._ballots.prepare, name_hash, numbers, is_deletion=is_deletion, without=full
         )
         for attempt in range(self._attempts_max):
             began = trio.current_time()
             try:
                 ballot = await capacity.probe_during(numbers, prepare)
-                try:
-                    held = await self._see(name_hash, numbers, ballot, is_change=True)
-                except StoreFullError as error:
-                    has_majority = capacity.has_majority(numbers, len(numbers))
-                    if excluded or not capacity.full or not has_majority:
-                        raise
-                    excluded.update(capacity.full)
-                    raise OutvotedError("a full voter promised before one with space") from error
+                held = await self._see(name_hash, numbers, ballot, full, is_change=True)
                 if ballot.is_spent or (held is not None and held.latest >= ballot.timestamp):
                     raise OutvotedError("another change had to be finished first")
-                if sent is not None and held is not None and _has_counted(sent, held):
-                    return before
+                for before, sent in reversed(unconfirmed):
+                    if held is not None and _has_counted(sent, held):
+                        return before, held
                 try:
                     record = self._dated(await change(held, ballot.timestamp, ballot.voters))
-                except ContainerNotEmptyError:
-                    await self._release(name_hash, held, numbers, ballot)
+                except ContainerNotEmptyError as error:
+                    if not await self._give_up(name_hash, held, numbers, ballot) and unconfirmed:
+                        raise OutvotedError("a reader may complete an earlier attempt") from error
                     raise
                 await self._require_space(capacity, name_hash, record)
-                before = held
                 votes = await self._tell(name_hash, record, numbers, ballot)
                 if votes.verdict is Verdict.ENOUGH:
-                    return held
+                    return held, record
                 if not votes.is_surely_nowhere(numbers):
                     _UNSETTLED.reached()
-                    sent = record
+                    unconfirmed.append((held, record))
                 elif votes.refusal is Status.FULL:
                     raise StoreFullError("the devices are full")
             except OutvotedError:
                 pass
             except (UnavailableError, StoreFullError) as error:
-                if sent is None:
+                if not unconfirmed:
                     raise
                 raise OutcomeUnknownError("too few devices confirmed the change") from error
             await self._ballots.pause(attempt, began)
-        if sent is not None:
+        if unconfirmed:
             raise OutcomeUnknownError("too few devices confirmed the change")
         raise UnavailableError("too many writers at once")
 
@@ -262,24 +281,30 @@ class ContainerRegisters:
                 raise ContainerMissingError("deleted meanwhile")
             return held._replace(changed=now)
 
-        await self.change(name_hash, renew)
+        _, record = await self._replace(name_hash, renew)
+        await self._tell(name_hash, record, self._placement.container(name_hash), is_decided=True)
 
-    async def _release(
+    async def _give_up(
         self,
         name_hash: bytes,
         held: ContainerRecord | None,
         numbers: Sequence[int],
         ballot: Ballot,
-    ) -> None:
-        """Let voters take rows again after a refused deletion.
+    ) -> bool:
+        """Let voters accept rows again after a refused deletion; return whether that is decided.
 
         A replica that misses this is told when a row arrives.
         """
         _RELEASED.reached()
-        if held is not None:
-            await self._tell(name_hash, _renewed(held, ballot.timestamp), numbers, ballot)
+        if held is None:
+            return False
+        record = _renewed(held, ballot.timestamp)
+        if (await self._tell(name_hash, record, numbers, ballot)).verdict is not Verdict.ENOUGH:
+            return False
+        await self._tell(name_hash, record, numbers, is_decided=True)
+        return True
 
-    async def _swap(self, name_hash: bytes, number: int, change: Change) -> ContainerRecord | None:
+    async def _swap(self, name_hash: bytes, number: int, change: Change) -> _Replacement:
         """Change a record that has one replica, which decides alone."""
         for _ in range(self._attempts_max):
             held = await self.newest(name_hash)
@@ -292,7 +317,7 @@ class ContainerRegisters:
                 ask = DeleteContainer(account_hash, name_hash, record.id, record.deleted)
             votes = await self._voters.write({number: [ask]}, [number])
             if votes.verdict is Verdict.ENOUGH:
-                return held
+                return held, record
             if not votes.is_surely_nowhere([number]):
                 raise OutcomeUnknownError("the device did not confirm the change")
             if votes.refusal is Status.NOT_EMPTY:
@@ -332,7 +357,8 @@ def _has_counted(sent: ContainerRecord, held: ContainerRecord) -> bool:
     if sent.created == sent.changed:
         return held.created == sent.created
     own = [name for name, (_, timestamp) in sent.metadata.items() if timestamp == sent.changed]
-    return all(held.metadata.get(name, _NEVER)[1] >= sent.changed for name in own)
+    is_later = held.changed >= sent.changed  # a renewal has no metadata to show this
+    return is_later and all(held.metadata.get(name, _NEVER)[1] >= sent.changed for name in own)
 
 
 _NEVER = ("", ZERO)

@@ -64,7 +64,7 @@ def opened_segments(env: Env) -> list[int]:
 @settings(max_examples=40, deadline=None)
 @given(
     st.lists(st.sampled_from([0, 1, 700, 1024, 1025, 65_536, 70_000]), min_size=1, max_size=6),
-    st.integers().map(random.Random),  # st.randoms() discards examples with this many bytes,
+    st.integers().map(random.Random),  # st.randoms() discards examples with this many bytes
 )
 def test_any_range_is_that_of_the_concatenation(sizes: list[int], rng: random.Random) -> None:
     async def run() -> None:

@@ -359,7 +359,7 @@ def test_a_row_of_a_writer_who_knew_not_of_versions_is_refused(bench: Bench) -> 
 
 
 def test_a_container_takes_no_rows_while_its_deletion_is_decided(bench: Bench) -> None:
-    """Until a newer record says that it lives: another promise changes nothing."""
+    """Until a majority has a newer record: another promise changes nothing."""
     with bench.index.snapshot() as snapshot:
         held = read_container(snapshot, CONTAINER_HASH)
     assert held is not None
@@ -373,8 +373,11 @@ def test_a_container_takes_no_rows_while_its_deletion_is_decided(bench: Bench) -
     ask = PutContainer(ACCOUNT_HASH, CONTAINER_HASH, held._replace(changed=ballot))
     assert bench.apply(ask) == [Status.PROMISED]
     assert bench.apply(ask._replace(ballot=ballot)) == [Status.PROMISED]
-    bench.accept([ask._replace(record=held._replace(changed=other), ballot=other)])
+    renewal = ask._replace(record=held._replace(changed=other))
+    bench.accept([renewal._replace(ballot=other)])
     assert bench.apply(ask) == [Status.STALE]
+    assert bench.apply(*bench.samples.put("b", b"1")) == [Status.SKIPPED, Status.BARRED]
+    bench.accept([renewal._replace(is_decided=True)])
     bench.accept(bench.samples.put("b", b"1"))
     bench.check()
 

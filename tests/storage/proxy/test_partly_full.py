@@ -6,10 +6,12 @@ import trio
 from storage.model.errors import OutcomeUnknownError, StoreFullError
 from storage.model.index import TABLES
 from storage.model.listing import Query
+from storage.model.mutation import Promise, PutContainer
 from storage.model.reserved import CONTROL_ACCOUNT
 from storage.model.version_rows import VersionQuery
 from storage.proxy.engine import Attributes, Versioning
 from storage.proxy.registers.agreement import Agreement
+from storage.replica import reads
 from tests.storage.memory_store import BytesBody, memory_store
 
 PLAIN = Attributes("text/plain", {}, {})
@@ -165,15 +167,36 @@ def delay_commits(device):
     device.replica.start_commit, device.replica.commit = lambda *_: None, slow_commit
 
 
-async def test_a_bucket_changes_while_one_voter_is_full_and_one_is_slow(bucket, autojump_clock):
+@pytest.mark.parametrize("floor_bytes", [0, 2**62], ids=["space", "only reserve"])
+async def test_a_bucket_changes_while_one_voter_is_full_and_one_is_slow(
+    bucket, floor_bytes, autojump_clock
+):
     memory = bucket.memory
     numbers = memory.placement.container(memory.hasher("a", "c"))
-    full, slow, _ = (memory.devices[number] for number in numbers)
+    full, slow, third = (memory.devices[number] for number in numbers)
     full.writer._reserve_bytes = 2**62  # with half of its reserve left, it would take the record
     await bucket.store.update_container("a", "c", {"x-container-meta-a": "missed"})
     delay_commits(slow)
+    third.writer._floor_bytes = floor_bytes
     await bucket.store.update_container("a", "c", {"x-container-meta-b": "new"})
     assert len((await bucket.store.container("a", "c")).metadata) == 2
+
+
+@pytest.mark.parametrize("needs_round", [False, True])
+async def test_a_bucket_settles_while_one_voter_is_full_and_one_is_slow(
+    bucket, needs_round, autojump_clock
+):
+    memory, name_hash = bucket.memory, bucket.memory.hasher("a", "c")
+    full, slow, third = (memory.devices[one] for one in memory.placement.container(name_hash))
+    record = bucket.container._replace(changed=memory.clock.now())
+    await third.replica.commit([PutContainer(memory.hasher("a"), name_hash, record)], 5)
+    if needs_round:
+        await slow.replica.commit([Promise(name_hash, memory.clock.now())], 5)
+    full.writer._reserve_bytes = 2**62
+    delay_commits(slow)
+    settled = await bucket.store.records.containers.settle(name_hash)
+    assert settled.changed >= record.changed
+    assert await slow.replica.read(reads.CONTAINER, name_hash) == settled
 
 
 @pytest.mark.sample(bucket=["3 of 7"])
