@@ -2,7 +2,7 @@
 
 A change is judged on the newest record that a majority of the container's voters knows, and
 replaces that record as a whole. A deletion works the same way. A voter that promised a deletion
-accepts no new rows until it is told that a majority has a later record. The rows are counted after
+accepts no new rows until it learns that a majority has a later record. The rows are counted after
 that promise. So no acknowledged row is lost with its container, and a reader who finds a deletion
 half done can always finish it.
 """
