@@ -75,15 +75,19 @@ async def settle_due(
             continue  # it is reported already, and its peers have the same entries
         if len(entries) == PAGE:
             positions[replica.number] = entries[-1].key + b"\0"
-        settled = []
+        settled, failed_names = [], set[tuple[object, ...]]()
         for due in entries:
-            is_settled = False
-            with isolate(_describe(due)), epochs.request():
-                is_settled = await _settle(due, store, replica, report)
+            is_settled, is_note = False, due.kind == DueKind.LIST_NAME
+            # A failed repair can leave another note, so attempting each note would double them.
+            if not (is_note and due.names in failed_names):
+                with isolate(_describe(due)), epochs.request():
+                    is_settled = await _settle(due, store, replica, report)
             if is_settled:
                 settled.append(ClearDue(due.key))
             else:
                 report.postponed += 1
+                if is_note:
+                    failed_names.add(due.names)
         if settled:
             try:
                 await replica.commit(settled, COMMIT_DEADLINE_S)

@@ -21,11 +21,15 @@ from storage.proxy.agreement.commits import Votes
 from storage.proxy.agreement.container_registers import ContainerRegisters
 from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.leases import Leases
-from storage.proxy.agreement.quorum import Verdict, majority
+from storage.proxy.agreement.quorum import Verdict, blocking, majority
 
 REROUTED: Final = (Status.OUTDATED, Status.GONE, Status.BARRED)
 """The refusals of a shard that only its root's record can explain."""
 _REFRESHED = Branch("shards: a writer had an outdated map, or a shard an outdated record")
+
+
+class FutureRowsError(UnavailableError):
+    """A shard refuses rows because their timestamp is in the future."""
 
 
 class Location(NamedTuple):
@@ -166,6 +170,7 @@ class Router:
 
         Raises:
             ContainerMissingError: the container was deleted.
+            FutureRowsError: no majority can accept the rows until their time has come.
             UnavailableError: too few devices confirm the rows.
         """
         for _ in range(self._attempts_max):
@@ -176,6 +181,8 @@ class Router:
                     break
             else:
                 return
+            if len(votes.refused_by(Status.AHEAD)) >= blocking(len(location.voters)):
+                raise FutureRowsError("the timestamp of its listing row is in the future")
             if not is_rerouted(votes):
                 break
             route, first = await self.refresh(route, votes), 0

@@ -21,7 +21,7 @@ from storage.model.version_rows import (
 from storage.model.versions import Standing
 from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.quorum import Verdict
-from storage.proxy.registers.routing import Route, Router
+from storage.proxy.registers.routing import FutureRowsError, Route, Router
 
 VERSIONS_MAX = 32
 """How many versions of a name are listed again at once."""
@@ -200,7 +200,8 @@ class Rows:
     async def bring(self, listing: Listing) -> bool:
         """Write the rows of a name; return whether enough devices answered.
 
-        If the container is deleted, no rows are needed.
+        If the container is deleted, no rows are needed. A refusal of rows from the future is an
+        answer too: only the caller's attempt to store their record leads to its withdrawal.
         """
         route = listing.route
         try:
@@ -213,7 +214,7 @@ class Rows:
                     return votes.refusal is not None
                 route = await self._router.refresh(route, votes)
             await self._router.write(route, listing.rows)
-        except ContainerMissingError:
+        except (ContainerMissingError, FutureRowsError):
             pass
         except UnavailableError:
             return False
