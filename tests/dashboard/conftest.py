@@ -8,6 +8,7 @@ from pathlib import Path
 from threading import Thread
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 from jinja2 import Environment, FileSystemBytecodeCache
@@ -39,8 +40,10 @@ def _templates_compile_once(
 
 @pytest.fixture
 async def cloud(tmp_path: Path) -> AsyncIterator[DashboardCloud]:
-    """A cloud without images."""
+    """A cloud without images, whose graphs show only the samples that a test stores."""
     async with dashboard_cloud(tmp_path) as cloud:
+        # Otherwise a page would depend on whether a minute of the real clock has just ended.
+        cloud.identity.apps["metering"].state.sample_guests = AsyncMock(return_value={})
         yield cloud
 
 
