@@ -34,7 +34,7 @@ LOOK_S, LOOK_S_MAX = 0.01, 0.1
 PAUSE_S_MAX = 1.0
 """After a condition that took long to evaluate."""
 _PR_SET_PDEATHSIG = 1
-_EXCEPTION = re.compile(r"^[ |]*([A-Za-z_][\w.]*): ", re.MULTILINE)
+_EXCEPTION = re.compile(r"^[ |]*(([A-Za-z_][\w.]*): .*)", re.MULTILINE)
 _libc = ctypes.CDLL(None)
 
 T = TypeVar("T")
@@ -55,10 +55,10 @@ def _die_with_parent() -> None:
     _libc.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
 
 
-def _name_of(exception: str) -> str:
-    """Return the type of the exception at the end of a traceback, be it one of groups."""
-    names = [match[1] for match in _EXCEPTION.finditer(exception) if "Group" not in match[1]]
-    return names[-1] if names else exception
+def _error_in(traceback: str) -> str:
+    """Return the type and message of a traceback's last exception that is not a group."""
+    errors = [match[1] for match in _EXCEPTION.finditer(traceback) if "Group" not in match[2]]
+    return errors[-1] if errors else traceback
 
 
 def _inode(local_port: int, remote_port: int) -> str:
@@ -252,9 +252,9 @@ class RunningCloud:
             yield json.loads(line) if line.startswith("{") else {"event": line, "exception": line}
 
     def surprises(self) -> list[str]:
-        """Return the errors that were logged and are not expected."""
-        names = [_name_of(event["exception"]) for event in self.events() if "exception" in event]
-        return [name for name in names if not name.startswith(self.expected_errors)]
+        """Return the errors that were logged and are not expected, with their messages."""
+        errors = [_error_in(event["exception"]) for event in self.events() if "exception" in event]
+        return [error for error in errors if not error.startswith(self.expected_errors)]
 
     def status(self) -> dict[str, Any]:
         """Return what `atoll status --json` would say."""
