@@ -11,6 +11,7 @@ import trio.testing
 
 from atoll.world.simulated import SimulatedClock
 from storage.model.due import ROW_PATIENCE_S, DueKind, read_due
+from storage.model.errors import UnavailableError
 from storage.model.listing import Query
 from storage.proxy.engine import Attributes
 from storage.proxy.registers.owed_rows import CLEAR_INTERVAL_S
@@ -116,3 +117,26 @@ async def test_the_lost_row_of_a_transition_is_repaired(monkeypatch):
         assert (await store.counters(container)).size_bytes == len(NAMES)
         assert died
         assert {call.args[1] for call in store.relist.call_args_list} == set(died)
+
+
+async def test_a_failing_name_does_not_delay_the_others(monkeypatch):
+    async def fail_for_the_first(container, name, *more):
+        attempted.append(name)
+        if name == attempted[0]:
+            raise UnavailableError("injected")
+        await relist(container, name, *more)
+
+    async with memory_store(devices=4, replicas=1) as memory:
+        store = memory.store
+        await store.create_container("a", "c", {})
+        container = await store.container("a", "c")
+        monkeypatch.setattr(Writes, "_follow", AsyncMock(side_effect=DiedError))
+        for name in NAMES:
+            with suppress(DiedError):
+                await store.put_object(container, name, PLAIN, BytesBody(b"x"))
+        monkeypatch.undo()
+        relist, attempted = store.relist, []
+        monkeypatch.setattr(store, "relist", fail_for_the_first)
+        memory.world.clock.offset_ns += (ROW_PATIENCE_S + 1) * 10**9
+        await settle_due(memory.world, store, [one.replica for one in memory.devices.values()])
+        assert set(NAMES).difference(await names_listed(memory)) == {attempted[0]}
