@@ -26,7 +26,7 @@ from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError, RefusedError, explain
 from atoll.freed_memory import cpu_time_s, keep_freed_memory, release_freed_memory
 from atoll.large_pages import use_large_pages
-from atoll.metrics import Publisher
+from atoll.metrics.retrying_publisher import RetryingPublisher
 from atoll.metrics.table import PROCESS_COLLECTED, PROCESS_CPU, PROCESS_MEMORY
 from atoll.privileges.dropping import drop_privileges
 from atoll.registry import PRELOADS, PRIVILEGED_ROLES, load, load_registry
@@ -268,21 +268,14 @@ class RoleProcess:
         cpu = context.metrics.counter(PROCESS_CPU)
         memory = context.metrics.gauge(PROCESS_MEMORY)
         collected = context.metrics.counter(PROCESS_COLLECTED)
-        try:  # in a thread, because importing prometheus-client is slow
-            publisher = await trio.to_thread.run_sync(
-                Publisher, context.metrics, DataFolder(context.data).metrics, context.name
-            )
-        except OSError as error:
-            log.error("cannot allocate the metrics file; this process publishes no metrics", error)
-            return
+        folder = DataFolder(context.data).metrics
+        publisher = RetryingPublisher(context.metrics, folder, context.name)
         while True:
             cpu[context.name,] = cpu_time_s()
             collected[context.name,] = sum(one["collected"] for one in gc.get_stats())
-            try:
+            with suppress(OSError):  # out of descriptors; the previous value stays
                 memory[context.name,] = _resident_bytes()
-                publisher.publish()
-            except OSError as error:  # out of descriptors; this passes
-                log.warning("cannot publish metrics; will retry", reason=str(error))
+            await publisher.publish()
             await rest(settings.publish_interval_s)
 
 

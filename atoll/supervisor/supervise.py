@@ -15,7 +15,8 @@ from atoll.config import Config, LogSettings, MetricsSettings, ServerSettings, S
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError
 from atoll.log import get_logger
-from atoll.metrics import Metrics, Publisher
+from atoll.metrics import Metrics
+from atoll.metrics.retrying_publisher import RetryingPublisher
 from atoll.metrics.table import ROLE_DEATHS, ROLE_RUNNING
 from atoll.privileges.handover import Handover
 from atoll.roles import Bootstrap, RoleInstance
@@ -439,14 +440,14 @@ class Supervisor:
         """Publish the supervisor's own metrics and keep the log file within its limit."""
         await self._until(lambda: self._is_up)
         metrics = Metrics()
-        publisher = await self._make_publisher(metrics)
+        publisher = RetryingPublisher(metrics, self._folder.metrics, NAME)
         running, deaths = metrics.gauge(ROLE_RUNNING), metrics.counter(ROLE_DEATHS)
         while True:
             for name, child in self._children.items():
                 running[name,] = float(child.life.phase is Phase.RUNNING)
                 deaths[name,] = child.life.deaths
-            if publisher is not None:
-                publisher.publish()
+            if self._config[MetricsSettings].enabled:
+                await publisher.publish()
             for path in (self._folder.log, self._folder.access_log):
                 limit_log_file(path, self._config[LogSettings].file_size_bytes_max)
             self._handover.refresh()
@@ -466,18 +467,6 @@ class Supervisor:
             set_idle(idle=(was_idle := is_idle))
             for child in list(self._children.values()):
                 await child.set_idle(idle=is_idle)
-
-    async def _make_publisher(self, metrics: Metrics) -> Publisher | None:
-        if not self._config[MetricsSettings].enabled:
-            return None
-        folder: Path = self._folder.metrics
-        try:
-            return await trio.to_thread.run_sync(Publisher, metrics, folder, NAME)
-        except OSError as error:
-            log.error(
-                "cannot allocate the metrics file; the supervisor publishes no metrics", error
-            )
-            return None
 
 
 def _memory_file(config: Config) -> int:

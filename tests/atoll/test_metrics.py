@@ -6,7 +6,7 @@ import os
 from collections.abc import Callable, Iterator
 from contextlib import nullcontext
 from pathlib import Path
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 import pytest
 from hypothesis import given
@@ -16,6 +16,7 @@ from atoll.invariant import InvariantError
 from atoll.metrics import Metric, Metrics, Publisher, clear, exposition
 from atoll.metrics.hot import LABEL_SETS_MAX
 from atoll.metrics.reference import all_metrics
+from atoll.metrics.retrying_publisher import RETRY_FREE_BYTES_MIN, RetryingPublisher
 
 REQUESTS = Metric("atoll_x_requests_total", "counter", "Requests.", ("method",))
 OPEN = Metric("atoll_x_open", "gauge", "Open things.")
@@ -121,6 +122,46 @@ def test_a_restart_on_a_full_disk_reuses_its_space(publish: Make, tmp_path: Path
     metrics.gauge(OPEN)[()] = 9
     publisher.publish()
     assert [line.split()[-1] for line in lines_of(tmp_path)] == ["9.0"]
+
+
+@pytest.fixture
+def retrying(tmp_path, monkeypatch):
+    """A publisher with one gauge, which has not created its files yet."""
+    monkeypatch.setenv("PROMETHEUS_MULTIPROC_DIR", str(tmp_path))
+    metrics = Metrics()
+    metrics.gauge(OPEN)[()] = 9
+    publisher = RetryingPublisher(metrics, tmp_path, "keeper")
+    yield publisher
+    if publisher._publisher:
+        publisher._publisher.close()
+
+
+@pytest.mark.parametrize(
+    ("step", "error"),
+    [
+        ("atoll.metrics.publishing.open_shared", OSError(errno.EMFILE, "no descriptor")),
+        ("prometheus_client.values.MultiProcessValue", ImportError("no descriptor")),
+        ("prometheus_client.values.MmapedDict", OSError(errno.EMFILE, "no descriptor")),
+    ],
+)
+async def test_publishing_resumes_after_a_lack_of_descriptors(retrying, tmp_path, step, error):
+    with patch(step, side_effect=error), patch("atoll.metrics.retrying_publisher.log") as log:
+        await retrying.publish()
+        await retrying.publish()
+    assert (lines_of(tmp_path), log.warning.call_count) == ([], 1)
+    await retrying.publish()
+    assert lines_of(tmp_path) == ["atoll_x_open 9.0"]
+
+
+async def test_retries_leave_the_last_free_space_alone(retrying, tmp_path):
+    with patch("os.posix_fallocate", side_effect=OSError(errno.ENOSPC, "full")):
+        await retrying.publish()
+    with patch("shutil.disk_usage", return_value=Mock(free=RETRY_FREE_BYTES_MIN - 1)):
+        await retrying.publish()
+        await retrying.publish()
+    assert list(tmp_path.iterdir()) == []
+    await retrying.publish()
+    assert lines_of(tmp_path) == ["atoll_x_open 9.0"]
 
 
 def test_clear_forgets_the_former_run(publish: Make, tmp_path: Path) -> None:

@@ -9,6 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from atoll.metrics import clear, read
+from atoll.metrics.publishing import FILE_SIZE_BYTES
+from atoll.metrics.table import PROCESS_CPU, ROLE_RUNNING
 from tests.cloud.running_cloud import RunningCloud, wait_for
 from tests.cloud.stopped_device import stopped_device
 from tests.cloud.swift_client import SwiftClient
@@ -122,7 +125,6 @@ def test_clients_fill_the_disk(small_disk: Path, cloud: RunningCloud) -> None:
 @pytest.mark.sample(small_disk=[mount_ext4])
 def test_others_fill_the_disk_to_the_last_byte(small_disk: Path, cloud: RunningCloud) -> None:
     cloud.start(*FLAGS)
-    cloud.expected_errors += ("OSError",)  # a worker that starts has no room for metrics
     filler = small_disk / "filler"
     with SwiftClient(cloud) as client:
         client.put("/c")
@@ -153,6 +155,26 @@ def test_others_fill_the_disk_to_the_last_byte(small_disk: Path, cloud: RunningC
         check(client, stored)
     assert cloud.stop() == 0
     check_at_rest(cloud)
+
+
+@pytest.mark.root
+@pytest.mark.sample(small_disk=[mount_tmpfs])
+def test_metrics_appear_after_a_start_on_a_full_disk(small_disk, cloud):
+    cloud.start(*FLAGS)
+    assert cloud.stop() == 0
+    clear(cloud.folder.metrics)
+    filler = small_disk / "filler"
+    fill_up(filler)
+    os.truncate(filler, filler.stat().st_size - FILE_SIZE_BYTES // 2)
+    cloud.start(*FLAGS)
+
+    def failed_processes():
+        return {one["process"] for one in cloud.events() if "metrics" in one["event"]}
+
+    wait_for(lambda: {"supervisor", "worker-0"} <= failed_processes())
+    filler.unlink()
+    wait_for(lambda: ("worker-0",) in read(cloud.folder.metrics, PROCESS_CPU))
+    wait_for(lambda: read(cloud.folder.metrics, ROLE_RUNNING))
 
 
 def fill_up(filler: Path) -> None:
