@@ -11,6 +11,7 @@ that record, so unexpected errors are raised there.
 
 from __future__ import annotations
 
+import errno
 from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
 from dataclasses import dataclass
@@ -205,6 +206,8 @@ def set_round_interval(interval_s: float) -> None:
 def _is_expected(error: Exception) -> bool:
     if isinstance(error, ExceptionGroup):
         return all(map(_is_expected, error.exceptions))
+    if isinstance(error, OSError) and error.errno in (errno.EMFILE, errno.ENFILE):
+        return True  # any import or new socket can run out of descriptors
     return isinstance(error, EXPECTED)
 
 

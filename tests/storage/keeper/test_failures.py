@@ -1,5 +1,6 @@
 """A failing duty is restarted and stops no other, and health reports failures while they last."""
 
+import errno
 from functools import partial
 from pathlib import Path
 
@@ -77,8 +78,13 @@ async def test_an_item_is_named_until_it_succeeds_or_is_gone(
     assert health(duties) == []
 
 
-async def test_an_outage_is_reported_only_if_it_lasts(duties, autojump_clock, nursery, capfd):
-    nursery.start_soon(duties["reaper"].run, partial(work_on, {"a": UnavailableError("down")}))
+@pytest.mark.parametrize(
+    "error", [UnavailableError("down"), OSError(errno.EMFILE, ""), OSError(errno.ENFILE, "")]
+)
+async def test_an_outage_is_reported_only_if_it_lasts(
+    duties, autojump_clock, nursery, capfd, error
+):
+    nursery.start_soon(duties["reaper"].run, partial(work_on, {"a": error}))
     await trio.sleep(OUTAGE_S - 2)
     assert health(duties) == []
     await trio.sleep(4)
