@@ -103,8 +103,12 @@ class Spool:
             owner = name.partition("-")[0]
             if owner.isdigit() and self._takes(int(owner)):
                 path = self._folder / name
-                found += unpack(self._read(path))
-                self._closed.append(path)
+                try:
+                    found += unpack(self._read(path))
+                except DiskError as error:  # the file stays for the worker's next start
+                    log.error("access logs not recovered", reason=str(error))
+                else:
+                    self._closed.append(path)
         return found
 
     def _takes(self, owner: int) -> bool:

@@ -5,11 +5,13 @@ import re
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 import trio
 from trio.testing import MockClock
 
+from atoll.world import ExhaustedError
 from storage.s3.access_logs.gatherer import Gatherer
 from storage.s3.access_logs.spool import MAGIC, Source, Spool, pack, unpack
 from tests.storage.s3.s3_harness import S3, ApiError, Client, s3_api
@@ -234,6 +236,22 @@ async def test_the_first_worker_takes_over_from_those_who_are_no_more(
         logs = await read_logs(tester)
         assert [line for lines in logs.values() for line in lines] == expected
     assert s3.memory.disk.entries(FOLDER) == []
+
+
+async def test_a_failed_recovery_deletes_no_lines(s3):
+    world = s3.memory.world
+    for batch in BATCHES:
+        spool = Spool(world, FOLDER)
+        await spool.recover()
+        await spool.append([batch])
+    first, second = (FOLDER / name for name in world.disk.entries(FOLDER))
+    results = [world.disk.open(first), ExhaustedError("open", second, "Too many open files")]
+    spool = Spool(world, FOLDER)
+    with patch.object(world.disk, "open", side_effect=results):
+        recovered = await spool.recover()
+    await spool.settle(await spool.rotate([]))
+    assert sorted(recovered + await Spool(world, FOLDER).recover()) == BATCHES
+    assert len(recovered) == 1
 
 
 async def test_lines_that_come_while_others_are_written_stay_in_the_spool(
