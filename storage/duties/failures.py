@@ -111,7 +111,8 @@ class FailureLog:
         failure.count += 1
         logger = log.bind(duty=self._duty, item=item, failures=failure.count)
         is_due = failure.count.bit_count() == 1
-        if _is_expected(error):
+        # A whole duty is always retried, but an item may be given up after such an error.
+        if _is_expected(error) or (item == WHOLE_DUTY and _lacks_descriptors(error)):
             if is_due:
                 logger.warning("keeper will try again", reason=message)
         elif is_due or not failure.is_unexpected:
@@ -206,9 +207,13 @@ def set_round_interval(interval_s: float) -> None:
 def _is_expected(error: Exception) -> bool:
     if isinstance(error, ExceptionGroup):
         return all(map(_is_expected, error.exceptions))
-    if isinstance(error, OSError) and error.errno in (errno.EMFILE, errno.ENFILE):
-        return True  # any import or new socket can run out of descriptors
     return isinstance(error, EXPECTED)
+
+
+def _lacks_descriptors(error: Exception) -> bool:
+    if isinstance(error, ExceptionGroup):
+        return all(map(_lacks_descriptors, error.exceptions))
+    return isinstance(error, OSError) and error.errno in (errno.EMFILE, errno.ENFILE)
 
 
 def _describe(error: Exception) -> str:

@@ -78,18 +78,34 @@ async def test_an_item_is_named_until_it_succeeds_or_is_gone(
     assert health(duties) == []
 
 
-@pytest.mark.parametrize(
-    "error", [UnavailableError("down"), OSError(errno.EMFILE, ""), OSError(errno.ENFILE, "")]
-)
-async def test_an_outage_is_reported_only_if_it_lasts(
-    duties, autojump_clock, nursery, capfd, error
-):
-    nursery.start_soon(duties["reaper"].run, partial(work_on, {"a": error}))
+async def test_an_outage_is_reported_only_if_it_lasts(duties, autojump_clock, nursery, capfd):
+    nursery.start_soon(duties["reaper"].run, partial(work_on, {"a": UnavailableError("down")}))
     await trio.sleep(OUTAGE_S - 2)
     assert health(duties) == []
     await trio.sleep(4)
     assert len(health(duties)) == 1
     assert "Traceback" not in capfd.readouterr().err
+
+
+@pytest.mark.parametrize("number", [errno.EMFILE, errno.ENFILE])
+async def test_a_duty_without_descriptors_is_reported_only_if_that_lasts(
+    duties, autojump_clock, nursery, capfd, number
+):
+    async def connect():
+        raise OSError(number, "no descriptor")
+
+    nursery.start_soon(duties["mover"].run, connect)
+    await trio.sleep(OUTAGE_S - 2)
+    assert health(duties) == []
+    await trio.sleep(10)
+    assert len(health(duties)) == 1
+    assert "Traceback" not in capfd.readouterr().err
+
+
+async def test_an_item_without_descriptors_is_reported_at_once(duties, autojump_clock, nursery):
+    nursery.start_soon(duties["reaper"].run, partial(work_on, {"a": OSError(errno.EMFILE, "")}))
+    await trio.sleep(0.5)
+    assert len(health(duties)) == 1
 
 
 async def test_many_failing_items_flood_neither_health_nor_the_log(
