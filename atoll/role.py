@@ -269,7 +269,7 @@ class RoleProcess:
         memory = context.metrics.gauge(PROCESS_MEMORY)
         collected = context.metrics.counter(PROCESS_COLLECTED)
         folder = DataFolder(context.data).metrics
-        publisher = RetryingPublisher(context.metrics, folder, context.name)
+        publisher = RetryingPublisher(context.world.disk, context.metrics, folder, context.name)
         while True:
             cpu[context.name,] = cpu_time_s()
             collected[context.name,] = sum(one["collected"] for one in gc.get_stats())

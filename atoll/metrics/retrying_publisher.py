@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 from pathlib import Path
 
 import trio
@@ -10,6 +9,7 @@ import trio
 from atoll.log import get_logger
 from atoll.metrics.hot import Metrics
 from atoll.metrics.publishing import Publisher
+from atoll.world import Disk, DiskError
 
 RETRY_FREE_BYTES_MIN = 16 * 1024 * 1024
 """With less free space, retries wait: a device on the same disk needs it for deletions."""
@@ -20,7 +20,8 @@ log = get_logger()
 class RetryingPublisher:
     """A `Publisher` that creates its files on first use, and logs errors instead of raising."""
 
-    def __init__(self, metrics: Metrics, folder: Path, process: str) -> None:
+    def __init__(self, disk: Disk, metrics: Metrics, folder: Path, process: str) -> None:
+        self._disk = disk
         self._metrics = metrics
         self._folder = folder
         self._process = process
@@ -35,12 +36,12 @@ class RetryingPublisher:
             if self._publisher is not None:
                 self._publisher.publish()
                 self._is_failing = False
-        except (OSError, ImportError) as error:  # loading an extension module needs a descriptor
+        except (OSError, DiskError, ImportError) as error:  # imports need descriptors too
             if not self._is_failing:
                 log.warning("cannot publish metrics; will retry", reason=str(error))
             self._is_failing = True
 
     def _create(self) -> Publisher | None:
-        if self._is_failing and shutil.disk_usage(self._folder).free < RETRY_FREE_BYTES_MIN:
+        if self._is_failing and self._disk.free_bytes(self._folder) < RETRY_FREE_BYTES_MIN:
             return None
         return Publisher(self._metrics, self._folder, self._process)

@@ -440,7 +440,7 @@ class Supervisor:
         """Publish the supervisor's own metrics and keep the log file within its limit."""
         await self._until(lambda: self._is_up)
         metrics = Metrics()
-        publisher = RetryingPublisher(metrics, self._folder.metrics, NAME)
+        publisher = RetryingPublisher(self._world.disk, metrics, self._folder.metrics, NAME)
         running, deaths = metrics.gauge(ROLE_RUNNING), metrics.counter(ROLE_DEATHS)
         while True:
             for name, child in self._children.items():

@@ -17,6 +17,7 @@ from atoll.metrics import Metric, Metrics, Publisher, clear, exposition
 from atoll.metrics.hot import LABEL_SETS_MAX
 from atoll.metrics.reference import all_metrics
 from atoll.metrics.retrying_publisher import RETRY_FREE_BYTES_MIN, RetryingPublisher
+from atoll.world.real import RealDisk
 
 REQUESTS = Metric("atoll_x_requests_total", "counter", "Requests.", ("method",))
 OPEN = Metric("atoll_x_open", "gauge", "Open things.")
@@ -130,7 +131,7 @@ def retrying(tmp_path, monkeypatch):
     monkeypatch.setenv("PROMETHEUS_MULTIPROC_DIR", str(tmp_path))
     metrics = Metrics()
     metrics.gauge(OPEN)[()] = 9
-    publisher = RetryingPublisher(metrics, tmp_path, "keeper")
+    publisher = RetryingPublisher(RealDisk(), metrics, tmp_path, "keeper")
     yield publisher
     if publisher._publisher:
         publisher._publisher.close()
@@ -156,7 +157,7 @@ async def test_publishing_resumes_after_a_lack_of_descriptors(retrying, tmp_path
 async def test_retries_leave_the_last_free_space_alone(retrying, tmp_path):
     with patch("os.posix_fallocate", side_effect=OSError(errno.ENOSPC, "full")):
         await retrying.publish()
-    with patch("shutil.disk_usage", return_value=Mock(free=RETRY_FREE_BYTES_MIN - 1)):
+    with patch.object(RealDisk, "free_bytes", return_value=RETRY_FREE_BYTES_MIN - 1):
         await retrying.publish()
         await retrying.publish()
     assert list(tmp_path.iterdir()) == []
