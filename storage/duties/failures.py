@@ -111,8 +111,7 @@ class FailureLog:
         failure.count += 1
         logger = log.bind(duty=self._duty, item=item, failures=failure.count)
         is_due = failure.count.bit_count() == 1
-        # A whole duty is always retried, but an item may be given up after such an error.
-        if _is_expected(error) or (item == WHOLE_DUTY and _lacks_descriptors(error)):
+        if _is_expected(error, is_retried=item == WHOLE_DUTY):  # an item may be given up
             if is_due:
                 logger.warning("keeper will try again", reason=message)
         elif is_due or not failure.is_unexpected:
@@ -204,16 +203,11 @@ def set_round_interval(interval_s: float) -> None:
         failures.round_s = interval_s
 
 
-def _is_expected(error: Exception) -> bool:
+def _is_expected(error: Exception, *, is_retried: bool = False) -> bool:
     if isinstance(error, ExceptionGroup):
-        return all(map(_is_expected, error.exceptions))
-    return isinstance(error, EXPECTED)
-
-
-def _lacks_descriptors(error: Exception) -> bool:
-    if isinstance(error, ExceptionGroup):
-        return all(map(_lacks_descriptors, error.exceptions))
-    return isinstance(error, OSError) and error.errno in (errno.EMFILE, errno.ENFILE)
+        return all(_is_expected(one, is_retried=is_retried) for one in error.exceptions)
+    lacks_descriptors = isinstance(error, OSError) and error.errno in (errno.EMFILE, errno.ENFILE)
+    return isinstance(error, EXPECTED) or (is_retried and lacks_descriptors)
 
 
 def _describe(error: Exception) -> str:

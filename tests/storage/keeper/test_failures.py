@@ -92,7 +92,7 @@ async def test_a_duty_without_descriptors_is_reported_only_if_that_lasts(
     duties, autojump_clock, nursery, capfd, number
 ):
     async def connect():
-        raise OSError(number, "no descriptor")
+        raise ExceptionGroup("tasks", [OSError(number, "no descriptor"), UnavailableError("down")])
 
     nursery.start_soon(duties["mover"].run, connect)
     await trio.sleep(OUTAGE_S - 2)
