@@ -154,6 +154,15 @@ async def test_publishing_resumes_after_a_lack_of_descriptors(retrying, tmp_path
     assert lines_of(tmp_path) == ["atoll_x_open 9.0"]
 
 
+async def test_each_outage_is_logged(retrying):
+    with patch("atoll.metrics.retrying_publisher.log") as log:
+        for _ in range(2):
+            with patch.object(Publisher, "publish", side_effect=OSError(errno.EMFILE, "")):
+                await retrying.publish()
+            await retrying.publish()
+    assert log.warning.call_count == 2
+
+
 async def test_retries_leave_the_last_free_space_alone(retrying, tmp_path):
     with patch("os.posix_fallocate", side_effect=OSError(errno.ENOSPC, "full")):
         await retrying.publish()
