@@ -11,6 +11,7 @@ RELEASES: Mapping[str, str] = MappingProxyType(
         "0.1.0": "8145d16",
         "0.2.0": "df910c93",
         "0.3.0": "8d4f489d",
+        "0.4.0": "d155c9b8",
     }
 )
 """Release → its commit, oldest first. `tools/long/released.sh` reads these lines."""

@@ -55,7 +55,7 @@ def test_json_has_the_same_facts_and_exit_status(data):
     assert report.pop("table_problems")[0].startswith("image will be migrated from revision 0001")
     assert report == {
         "version": __version__,
-        "previous": "0.3.0",
+        "previous": "0.4.0",
         "nodes": None,
         "is_finished": False,
         "obstacle": None,
