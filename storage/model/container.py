@@ -163,6 +163,10 @@ class ContainerRecord(NamedTuple):
         """The metadata without removed names."""
         return visible(self.metadata)
 
+    def is_same_generation(self, other: ContainerRecord) -> bool:
+        """Return whether another record is of this container, not of an earlier or later one."""
+        return other.id == self.id
+
 
 def newer_container(one: ContainerRecord, other: ContainerRecord) -> ContainerRecord:
     """Choose between two records of one name. The result does not depend on order or repetition.

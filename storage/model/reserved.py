@@ -123,3 +123,11 @@ def configuration_of(container: str) -> str:
 def hidden_of(container: str) -> tuple[str, ...]:
     """Return all hidden containers of a bucket, which are deleted with it."""
     return uploads_of(container), parts_of(container), configuration_of(container)
+
+
+def bucket_of_hidden(container: str) -> str:
+    """Return the bucket that a hidden container or a tier belongs to; empty for any other."""
+    for prefix in hidden_of(""):
+        if container.startswith(prefix):
+            return container[len(prefix) :]
+    return bucket_of_payloads(container)

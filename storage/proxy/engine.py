@@ -80,6 +80,9 @@ class IfTags(NamedTuple):
             raise TagsRefusedError("If-Match", is_missing=current is None)
 
 
+ContainerCondition = Callable[[ContainerRecord], bool]
+
+
 def if_unchanged(write_id: bytes) -> Condition:
     """Return the condition that an object has this write id; for an empty id, that it is absent."""
 
@@ -304,11 +307,17 @@ class Engine(Protocol):
             ContainerMissingError: there is none.
         """
 
-    async def delete_container(self, account: str, container: str) -> None:
+    async def delete_container(
+        self, account: str, container: str, only_if: ContainerCondition | None = None
+    ) -> None:
         """Delete an empty container.
 
+        Args:
+            only_if: judges the record that would be deleted. A caller that decided on an earlier
+                record needs it, because the name may belong to a new container by now.
+
         Raises:
-            ContainerMissingError: there is none.
+            ContainerMissingError: there is none, or `only_if` refused it.
             ContainerNotEmptyError: it has objects, older versions or delete markers.
         """
 

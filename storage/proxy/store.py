@@ -35,6 +35,7 @@ from storage.proxy.engine import (
     Body,
     BytesBody,
     Condition,
+    ContainerCondition,
     Deletion,
     Lookup,
     OpenedPayload,
@@ -207,13 +208,15 @@ class Store:
         await self.check_writable(account)
         await self.containers.update(account, container, values)
 
-    async def delete_container(self, account: str, container: str) -> None:
+    async def delete_container(
+        self, account: str, container: str, only_if: ContainerCondition | None = None
+    ) -> None:
         await self.check_writable(account)
         record = await self.containers.find(account, container)
         is_importing = record is not None and record.is_importing
         if record is not None and is_importing and await self.list_versions(record, _FIRST):
             raise ContainerNotEmptyError(container)
-        await self.containers.delete(account, container)
+        await self.containers.delete(account, container, only_if)
 
     async def list_objects(self, container: ContainerRecord, query: Query) -> list[Entry]:
         if container.is_importing:

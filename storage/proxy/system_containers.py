@@ -2,10 +2,19 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 from storage.model.container import ContainerRecord
-from storage.model.errors import ObjectMissingError, StoreError, UnavailableError
+from storage.model.errors import (
+    ContainerMissingError,
+    ObjectMissingError,
+    OutcomeUnknownError,
+    PreconditionFailedError,
+    StoreError,
+    UnavailableError,
+)
 from storage.model.listing import Query
-from storage.proxy.engine import Engine
+from storage.proxy.engine import Engine, if_unchanged
 
 _PAGE = 256
 
@@ -25,6 +34,16 @@ async def ensure_container(
     if found is None:
         raise UnavailableError(f"{container!r} of {account!r} vanished")
     return found
+
+
+async def delete_if_unchanged(
+    engine: Engine, container: ContainerRecord, name: str, write_id: bytes
+) -> None:
+    """Try to delete a write that nothing refers to any more, but never one that replaced it."""
+    with suppress(
+        ContainerMissingError, ObjectMissingError, OutcomeUnknownError, PreconditionFailedError
+    ):
+        await engine.delete_object(container, name, if_unchanged(write_id))
 
 
 async def delete_prefix(engine: Engine, container: ContainerRecord, prefix: str) -> None:

@@ -10,21 +10,26 @@ only checks that the buckets still exist.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from contextlib import suppress
 from typing import Final
 
 from atoll.world import World, wall_ms
 from storage.device.scan_gate import ScanGate
 from storage.duties.failures import isolate, isolate_object
 from storage.model.container import TABLE, ContainerRecord, read_container
-from storage.model.errors import ContainerMissingError, ContainerNotEmptyError
 from storage.model.index import Index, IndexFailedError
 from storage.model.listing import Query
-from storage.model.reserved import TIERS, bucket_of_payloads, parts_of, uploads_of
+from storage.model.reserved import (
+    bucket_of_hidden,
+    bucket_of_payloads,
+    configuration_of,
+    parts_of,
+    uploads_of,
+)
 from storage.model.seal import DamagedError
 from storage.model.tiers import COMMIT_S_MAX, parse_tier_object
 from storage.model.timestamp import milliseconds
 from storage.placement.voters import Placement
+from storage.proxy.hidden_containers import purge_bucket
 from storage.proxy.multipart.part_reclaim import PartReclaimer
 from storage.proxy.multipart.parts import Parts, initiated_ms, upload_of
 from storage.proxy.multipart.uploads import Uploads
@@ -33,7 +38,6 @@ from storage.proxy.store import Store
 CONTAINERS_PER_ROUND: Final = 1000
 UPLOADS_PER_ROUND: Final = 64
 TIER_OBJECTS_PER_ROUND: Final = 256
-_PARTS, _UPLOADS = parts_of(""), uploads_of("")
 
 
 class PartSweeper:
@@ -97,22 +101,18 @@ class PartSweeper:
         return 0
 
     async def _sweep(self, container: ContainerRecord) -> int:
-        if container.name.startswith(TIERS):
-            owner = container.account, bucket_of_payloads(container.name)
-            if self._is_idle and await self._store.container(*owner) is not None:
-                return 0
-            removed, is_done = await self._sweep_tier(container)
-            self._container = None if is_done else container
-            return removed
-        kind = _PARTS if container.name.startswith(_PARTS) else _UPLOADS
-        name = container.name.removeprefix(kind)
-        bucket = await self._store.container(container.account, name)
+        account, name = container.account, bucket_of_hidden(container.name)
+        bucket = await self._store.container(account, name)
         if bucket is None:
-            return await self._reclaimer.forget_bucket(container.account, name)
-        if self._is_idle:
+            return await purge_bucket(self._store, account, name)
+        if self._is_idle or container.name == configuration_of(name):
             return 0
-        sweep = self._sweep_parts if kind == _PARTS else self._sweep_uploads
-        removed, is_done = await sweep(container, bucket)
+        if container.name == parts_of(name):
+            removed, is_done = await self._sweep_parts(container, bucket)
+        elif container.name == uploads_of(name):
+            removed, is_done = await self._sweep_uploads(container, bucket)
+        else:
+            removed, is_done = await self._sweep_tier(container)
         self._container = None if is_done else container
         return removed
 
@@ -149,7 +149,7 @@ class PartSweeper:
         return removed, len(entries) < UPLOADS_PER_ROUND
 
     async def _sweep_tier(self, container: ContainerRecord) -> tuple[int, bool]:
-        """Remove tier objects that no record points to, and the empty tier of a deleted bucket."""
+        """Remove tier objects that no record points to."""
         account, bucket = container.account, bucket_of_payloads(container.name)
         if await self._store.container(account, container.name) is None:
             return 0, True  # a crash left its record on a minority, or it was deleted
@@ -164,9 +164,6 @@ class PartSweeper:
                     target = parse_tier_object(bucket, container.policy, name)
                     removed += await self._store.tiers.reclaim(account, target)
                 self._has_failed |= attempt.has_failed
-        if not entries and await self._store.container(account, bucket) is None:
-            with suppress(ContainerMissingError, ContainerNotEmptyError):
-                await self._store.delete_container(account, container.name)
         return removed, len(entries) < TIER_OBJECTS_PER_ROUND
 
     def _is_old(self, upload_id: str) -> bool:
@@ -217,5 +214,5 @@ class PartSweeper:
         return None
 
     def _is_ours(self, number: int, key: bytes, record: ContainerRecord) -> bool:
-        is_hidden = record.alive and record.name.startswith((_PARTS, _UPLOADS, TIERS))
+        is_hidden = record.alive and bucket_of_hidden(record.name) != ""
         return is_hidden and self._placement.container(key)[0] == number

@@ -71,7 +71,9 @@ async def _reap_container(store: Store, account: AccountRecord, container: Conta
             await store.delete_version(container, version.name, version.version, must_be_older)
             reaped += 1
     with suppress(ContainerMissingError, ContainerNotEmptyError, ContainerMovingError):
-        await store.delete_container(container.account, container.name)
+        await store.delete_container(
+            container.account, container.name, container.is_same_generation
+        )
         reaped += 1
     return reaped
 

@@ -4,12 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from contextlib import suppress
-from functools import partial
 
 import trio
 
 from atoll.aws.xml import document as xml_document
-from atoll.concurrency import gather
 from storage.auth.authenticator import Identity
 from storage.model.container import ContainerRecord
 from storage.model.dates import iso
@@ -19,9 +17,7 @@ from storage.model.errors import (
     ContainerNotEmptyError,
 )
 from storage.model.listing import Entry, Query
-from storage.model.reserved import hidden_of
-from storage.model.tiers import tiers_of
-from storage.proxy.multipart.parts import Parts
+from storage.proxy.hidden_containers import purge_bucket
 from storage.s3.access.acl import ACL
 from storage.s3.access.authorization import Resource
 from storage.s3.access.condition_keys import LOCATION, bucket_tag_keys
@@ -49,7 +45,6 @@ BUCKETS_PAGE_MAX = 10_000
 ROOM_ATTEMPTS_MAX = 6
 """How often creating a bucket is tried again while others take the last free places."""
 ROOM_PAUSE_S = 0.05
-PURGE_PAGE = 256
 
 
 def handlers(services: Services) -> Mapping[str, Handler]:
@@ -73,7 +68,6 @@ class Buckets:
 
     def __init__(self, services: Services) -> None:
         self._engine = services.engine
-        self._parts = Parts(services.engine)
         self._names = services.names
         self._authorizer = services.authorizer
         self._configurations = services.configurations
@@ -183,10 +177,10 @@ class Buckets:
             return False
         if await self._names.is_others(name, identity.account):
             raise S3Error("BucketAlreadyExists", BucketName=name)
+        if held is None:  # an earlier bucket's hidden containers may have another storage policy
+            await purge_bucket(self._engine, identity.account, name)
         created = await self._make(identity.account, name, values, policy)
         try:
-            if created:
-                await self._purge(identity.account, name)
             await self._names.take(name, identity.account, identity.user)
         except S3Error:
             # A concurrent request of the same account may have acknowledged this bucket.
@@ -229,9 +223,9 @@ class Buckets:
         return 0 if found is None else found[1].rows
 
     async def _take_back(self, account: str, name: str) -> None:
-        """Delete a container that was created in vain."""
-        with suppress(ContainerMissingError, ContainerNotEmptyError):  # a Swift client uses it now
-            await self._engine.delete_container(account, name)
+        """Delete a container that was created in vain, unless another request uses it by now."""
+        with suppress(ContainerMissingError, ContainerNotEmptyError):
+            await self._engine.delete_container(account, name, lambda held: not is_marked(held))
 
     async def _asked(self, request: Request) -> tuple[str, Mapping[str, str]]:
         """Return the requested location constraint of a new bucket, and its tags."""
@@ -267,11 +261,13 @@ class Buckets:
         record = request.existing
         claim = await self._names.claim_of(record.name, record.account)
         try:
-            await self._engine.delete_container(record.account, record.name)
+            await self._engine.delete_container(
+                record.account, record.name, record.is_same_generation
+            )
         except ContainerNotEmptyError:
             refuse_forced_deletion(request)
             raise
-        await self._purge(record.account, record.name)
+        await purge_bucket(self._engine, record.account, record.name)
         if claim is not None:
             await self._names.release(record.name, claim)
         return Response(204)
@@ -283,22 +279,6 @@ class Buckets:
 
     def _region(self, record: ContainerRecord) -> str:
         return record.values.get(REGION, self._settings.region)
-
-    async def _purge(self, account: str, name: str) -> None:
-        """Delete the hidden containers of a bucket that was deleted, or is not created yet."""
-        hidden = (*hidden_of(name), *tiers_of(name, self._engine.policies).values())
-        await gather(partial(self._delete_hidden, account), hidden)
-
-    async def _delete_hidden(self, account: str, hidden: str) -> None:
-        container = await self._engine.container(account, hidden)
-        if container is None:
-            return
-        marker = ""
-        while entries := await self._engine.list_objects(container, Query(PURGE_PAGE, marker)):
-            await self._parts.delete(container, [entry.name for entry in entries])
-            marker = entries[-1].name  # deleted entries may stay listed for a while
-        with suppress(ContainerNotEmptyError):  # the keeper deletes it later
-            await self._engine.delete_container(account, hidden)
 
 
 def _known(request: Request) -> Identity:

@@ -19,7 +19,7 @@ from storage.model.reserved import configuration_of
 from storage.model.sites import require_writable
 from storage.proxy.agreement.leases import run_out
 from storage.proxy.engine import Attributes, BytesBody, Engine, if_unchanged
-from storage.proxy.system_containers import ensure_container
+from storage.proxy.system_containers import delete_if_unchanged, ensure_container
 from storage.s3.errors import S3Error
 
 DOCUMENTS_KNOWN_MAX: Final = 1024
@@ -125,6 +125,8 @@ class Configurations:
             UnavailableError: the document kept being replaced.
         """
         require_writable(bucket)
+        if not pointer_of(bucket, kind):
+            return  # a stored document would be that of an earlier bucket
         for _ in range(LOOKS_MAX):
             container = await self._engine.container(bucket.account, configuration_of(bucket.name))
             former = None if container is None else await self._engine.object(container, kind)
@@ -159,17 +161,15 @@ class Configurations:
         Raises:
             ContainerMissingError: the bucket was deleted meanwhile.
         """
-        if not pointer_of(bucket, kind):
+        pointer = pointer_of(bucket, kind)
+        if not pointer:
             if self._engine.has_replicas(bucket):
                 await run_out()  # another request may have deleted it just now
             return False
         await self._engine.update_container(bucket.account, bucket.name, {POINTER + kind: ""})
         container = await self._engine.container(bucket.account, configuration_of(bucket.name))
         if container is not None:
-            try:
-                await self._engine.delete_object(container, kind)
-            except ObjectMissingError:
-                return True  # another request removed it
+            await delete_if_unchanged(self._engine, container, kind, bytes.fromhex(pointer))
         return True
 
     async def _read(self, bucket: ContainerRecord, kind: str, pointer: str) -> bytes | None:

@@ -18,12 +18,12 @@ from storage.model.errors import ContainerMissingError
 from storage.model.listing import Query
 from storage.model.lock import COMPLIANCE, MODE, protects, retained_until_s
 from storage.model.object import ObjectRecord
-from storage.model.reserved import SYSTEM_ACCOUNT, configuration_of
+from storage.model.reserved import SYSTEM_ACCOUNT
 from storage.model.sites import Subject, is_followed
 from storage.model.timestamp import ZERO
 from storage.node.site_record import SiteRecord
 from storage.proxy.agreement.key_locks import KeyLocks
-from storage.proxy.system_containers import delete_prefix
+from storage.proxy.hidden_containers import purge_bucket
 from storage.s3.configuration import Configurations
 from storage.s3.errors import S3Error
 from storage.s3.names import OWNER, BucketNames
@@ -254,10 +254,8 @@ class Mirror:
             if not is_empty:
                 return
             with self._site.request():
-                await store.delete_container(account, name)
-                if documents := await store.container(account, configuration_of(name)):
-                    await delete_prefix(store, documents, "")
-                    await store.delete_container(account, documents.name)
+                await store.delete_container(account, name, container.is_same_generation)
+                await purge_bucket(store, account, name)
         await self._settings(Subject(account), is_quick)
 
 

@@ -85,7 +85,9 @@ class Containers:
         """DELETE: remove an empty container."""
         record = existing(request)
         try:
-            await self._engine.delete_container(record.account, record.name)
+            await self._engine.delete_container(
+                record.account, record.name, record.is_same_generation
+            )
         except ContainerNotEmptyError:
             if is_versioned(record):
                 raise SwiftError(409, "Delete all versions before deleting container.") from None

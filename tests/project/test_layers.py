@@ -88,6 +88,7 @@ ROOMS = {
         "listings",
         "quotas",
         "multipart",
+        "hidden_containers",
         "content",
         "policy_moves",
         "objects",

@@ -41,6 +41,7 @@ from storage.proxy.agreement.container_registers import DELETION
 from storage.proxy.agreement.key_locks import KeyLocks
 from storage.proxy.agreement.leases import run_out
 from storage.proxy.agreement.quorum import Verdict, majority
+from storage.proxy.engine import ContainerCondition
 from storage.proxy.listings.listings import Owner, exact_counters
 from storage.proxy.listings.shards import ShardReader, for_each
 from storage.proxy.registers.records import Records
@@ -284,8 +285,10 @@ class Containers:
             except ContainerMissingError:
                 return
 
-    async def delete(self, account: str, container: str) -> None:
-        """Delete an empty container.
+    async def delete(
+        self, account: str, container: str, only_if: ContainerCondition | None = None
+    ) -> None:
+        """Delete an empty container; see `Engine.delete_container`.
 
         Its rows are counted twice: before new rows are refused, and again after.
         """
@@ -294,12 +297,12 @@ class Containers:
         async def change(
             held: ContainerRecord | None, now: Timestamp, voters: Sequence[int]
         ) -> ContainerRecord:
-            root = _deletable(held, container)
+            root = _deletable(held, container, only_if)
             await for_each(self.locations(root), partial(self._check_empty, root, now, voters))
             return root._replace(deleted=now, metadata=merge(root.metadata, {DELETION: ("", now)}))
 
         async with self._key_locks.of(name_hash):
-            root = _deletable(await self._registers.newest(name_hash), container)
+            root = _deletable(await self._registers.newest(name_hash), container, only_if)
             for of_versions in (False, True):
                 if (await self._reader.counters(root, of_versions=of_versions)).rows:
                     raise ContainerNotEmptyError(container)
@@ -369,9 +372,11 @@ class Containers:
         return not votes.unsent
 
 
-def _deletable(record: ContainerRecord | None, name: str) -> ContainerRecord:
+def _deletable(
+    record: ContainerRecord | None, name: str, only_if: ContainerCondition | None
+) -> ContainerRecord:
     """Return a container's record if nothing but its rows can prevent its deletion."""
-    if record is None or not record.alive:
+    if record is None or not record.alive or (only_if is not None and not only_if(record)):
         raise ContainerMissingError(name)
     if record.move is not None:
         raise ContainerMovingError(name)

@@ -138,7 +138,6 @@ class Multipart:
         self._reclaimer = PartReclaimer(engine)
         self._making = trio.Lock()
         self.reclaim_parts = self._reclaimer.reclaim
-        self.forget_bucket = self._reclaimer.forget_bucket
 
     async def create(
         self,

@@ -7,19 +7,14 @@ Every step is safe to repeat, and may be interrupted at any point.
 
 from __future__ import annotations
 
-from contextlib import suppress
 from typing import Final
 
 from storage.model.container import ContainerRecord
 from storage.model.errors import (
-    ContainerMissingError,
-    ContainerNotEmptyError,
     ObjectMissingError,
     UnavailableError,
 )
-from storage.model.listing import Query
 from storage.model.object import ObjectRecord
-from storage.model.reserved import parts_of, uploads_of
 from storage.model.version_rows import VersionQuery
 from storage.proxy.agreement.request_scope import advance_request_time
 from storage.proxy.engine import Engine
@@ -118,33 +113,3 @@ class PartReclaimer:
             composites = await self.composites_of(record, key, upload_id)
             keep = {part.name for _, manifest in composites for part in manifest.segments}
         return await self._parts.discard(account, bucket, prefix, keep)
-
-    async def forget_bucket(self, account: str, bucket: str) -> int:
-        """Remove what a deleted bucket leaves behind: open uploads and all parts; return how many.
-
-        S3 allows deleting a bucket with open uploads, and deletes these with it. If the bucket
-        exists (again), nothing is removed.
-
-        On cancel: some is removed.
-        """
-        removed = 0
-        for name in (uploads_of(bucket), parts_of(bucket)):
-            container = await self._engine.container(account, name)
-            if container is None:
-                continue
-            names = await self._names(container)
-            while await self._engine.container(account, bucket) is None:
-                # The listing is older than this check, so no name in it can belong to a future
-                # bucket.
-                if not names:
-                    with suppress(ContainerMissingError, ContainerNotEmptyError):
-                        await self._engine.delete_container(account, name)
-                    break
-                await self._parts.delete(container, names)
-                removed += len(names)
-                names = await self._names(container, names[-1])
-        return removed
-
-    async def _names(self, container: ContainerRecord, marker: str = "") -> list[str]:
-        entries = await self._engine.list_objects(container, Query(_PAGE, marker))
-        return [entry.name for entry in entries]

@@ -19,6 +19,7 @@ from storage.model.object import ObjectRecord
 from storage.model.reserved import parts_of
 from storage.model.timestamp import TIMESTAMP_SIZE_BYTES, milliseconds
 from storage.proxy.engine import Attributes, Body, Engine
+from storage.proxy.system_containers import ensure_container
 
 PART_NUMBER_MAX: Final = 10_000
 _PAST_ATTEMPTS: Final = "~"  # sorts after every attempt
@@ -83,6 +84,14 @@ class Parts:
     async def _container(self, bucket: ContainerRecord) -> ContainerRecord | None:
         return await self._engine.request_container(bucket.account, parts_of(bucket.name))
 
+    async def _create_container(self, bucket: ContainerRecord) -> ContainerRecord:
+        """Replace an empty container that the purge of an earlier bucket deleted too late."""
+        current = await self._engine.container(bucket.account, bucket.name)
+        if current is None or not current.is_same_generation(bucket):
+            raise ContainerMissingError(bucket.name)
+        name = parts_of(bucket.name)
+        return await ensure_container(self._engine, bucket.account, name, current.policy)
+
     async def attempts(
         self, bucket: ContainerRecord, key: str, upload_id: str, number: int
     ) -> list[Part]:
@@ -103,11 +112,9 @@ class Parts:
         """Store an attempt at a part under a name from `part_name`; see `Engine.put_object`.
 
         Raises:
-            ContainerMissingError: the bucket has no container for uploads (any more).
+            ContainerMissingError: the bucket was deleted.
         """
-        container = await self._container(bucket)
-        if container is None:
-            raise ContainerMissingError(bucket.name)
+        container = await self._container(bucket) or await self._create_container(bucket)
         return await self._engine.put_object(
             container, name, attributes, body, size_bytes=size_bytes, etag=etag
         )

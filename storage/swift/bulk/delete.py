@@ -215,7 +215,9 @@ class Sweep:
                 if record is None:
                     raise SwiftError(404)
                 await self._rates.admit("DELETE", target, record)
-                await self._engine.delete_container(self._account, container)
+                await self._engine.delete_container(
+                    self._account, container, record.is_same_generation
+                )
             return
         record = await self._container(container, name)
         target = Target(Level.OBJECT, self._account, container, name)

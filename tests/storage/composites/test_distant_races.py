@@ -9,6 +9,7 @@ from storage.model.errors import StoreError, UnavailableError
 from storage.model.listing import Query
 from storage.model.reserved import parts_of
 from storage.proxy.engine import BytesBody
+from storage.proxy.hidden_containers import purge_bucket
 from storage.proxy.multipart.errors import MultipartError
 from storage.proxy.multipart.multipart import Multipart, MultipartSettings
 from storage.proxy.multipart.uploads import Uploads, UploadState
@@ -51,7 +52,7 @@ def test_an_upload_is_completed_whole_or_not_at_all(seed):
 
         async def delete_bucket():
             await cluster.stores[2].delete_container("a", "c")
-            await third.multipart.forget_bucket("a", "c")
+            await purge_bucket(cluster.stores[2], "a", "c")
 
         async def attempt(name, act):
             await trio.sleep(network.random.random() * 0.08)

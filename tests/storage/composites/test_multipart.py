@@ -15,6 +15,7 @@ from storage.model.errors import BodyIncompleteError, EtagMismatchError, Precond
 from storage.model.listing import Query
 from storage.model.object import ObjectRecord
 from storage.model.reserved import hidden_of, parts_of
+from storage.proxy.hidden_containers import purge_bucket
 from storage.proxy.multipart.checksums import (
     ChecksumAlgorithm,
     ChecksumPlan,
@@ -355,13 +356,13 @@ async def test_the_checksum_of_the_parts_checksums(env: Env, algorithm: Checksum
 
 async def test_a_bucket_takes_its_uploads_with_it(env: Env) -> None:
     await fill(env)
-    assert await env.multipart.forget_bucket(ACCOUNT, BUCKET) == 0  # it is there
+    assert await purge_bucket(env.store, ACCOUNT, BUCKET) == 0  # it is there
     assert len(await env.part_names()) == 3
     await env.store.delete_container(ACCOUNT, BUCKET)
-    assert await env.multipart.forget_bucket(ACCOUNT, BUCKET) == 4
+    assert await purge_bucket(env.store, ACCOUNT, BUCKET) == 4
     for name in hidden_of(BUCKET):
         assert await env.store.container(ACCOUNT, name) is None
-    assert await env.multipart.forget_bucket(ACCOUNT, BUCKET) == 0
+    assert await purge_bucket(env.store, ACCOUNT, BUCKET) == 0
 
 
 async def test_a_new_bucket_has_no_uploads_of_the_old_one(env: Env) -> None:
