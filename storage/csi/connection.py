@@ -1,7 +1,4 @@
-"""One attached volume as a file, served through FUSE by its own qemu-storage-daemon.
-
-QEMU repeats the requests in flight after it reconnects, and needs no kernel module for NBD.
-"""
+"""One attached volume: its file, its loop devices, and its way to the cluster."""
 
 from __future__ import annotations
 
@@ -13,36 +10,28 @@ from typing import Final
 import trio
 
 from atoll.log import get_logger
-from atoll.qmp import open_monitor
 from atoll.together import together
 from atoll.world import Network
-from storage.csi import mounts
+from storage.csi import loop, mounts
 from storage.csi.errors import EXPECTED, CsiError
+from storage.csi.export import Export
 from storage.csi.relay import Relay
 from storage.volume.client import VolumeClient
 from storage.volume.errors import MissingError
 from storage.volume.model import FAILOVER_TLS_NAME, AttachmentInfo
 from storage.volume.printing import HOST_RECONNECT_S
 
-DISK: Final = "disk"
-START_S: Final = 60.0
-POLL_S: Final = 0.02
 CHECK_PAUSE_S: Final = 1.0
-_DAEMON: Final = (  # paths are relative, because those of sockets must be short
-    "qemu-storage-daemon",
-    "--chardev=socket,id=qmp,path=qmp,server=on,wait=off",
-    "--monitor=chardev=qmp",
-    "--object=tls-creds-x509,id=tls,endpoint=client,dir=.",
-    "--pidfile=pid",
-)
+_TLS: Final = "--object=tls-creds-x509,id=tls,endpoint=client,dir=."
 
 log = get_logger()
 
 
 class Connection:
-    """Serves the file `DISK` in a folder.
+    """Serves a volume as a file in a folder.
 
     Attributes:
+        export: the file.
         devices: its loop devices, by whether they are read-only.
     """
 
@@ -61,83 +50,50 @@ class Connection:
         self._scope = trio.CancelScope()
         # The daemon of a killed connector must not find it, and replay old writes.
         self._socket = folder / f"nbd-{os.getpid()}"
+        nbd_client = {
+            "driver": "nbd",
+            "server": {"type": "unix", "path": self._socket.name},
+            "export": attachment.export,
+            "tls-creds": "tls",
+            "tls-hostname": FAILOVER_TLS_NAME,
+            "reconnect-delay": HOST_RECONNECT_S,
+        }
+        self.export = Export(folder, nbd_client, is_read_only=attachment.is_read_only)
 
     async def run(self, task_status: trio.TaskStatus[None]) -> None:
         """Serve until it is closed or revoked. From then on, all I/O fails."""
-        folder, is_started = self._folder, False
+        is_started = False
         try:
-            await mounts.unmount(folder / DISK, "--force", "--lazy")
-            (folder / "pid").unlink(missing_ok=True)
-            (folder / "ca-cert.pem").write_text(self.attachment.authority)
-            (folder / DISK).touch(0o600)
+            (self._folder / "ca-cert.pem").write_text(self.attachment.authority)
             async with together() as nursery:
                 self._scope = nursery.cancel_scope
                 nursery.start_soon(self._relay.run, await self._network.listen(str(self._socket)))
-                nursery.start_soon(self._run_daemon)
-                await self._export()
+                await self.export.start(nursery, _TLS)
                 is_started = True
                 task_status.started()
                 await self._watch()
         except Exception as error:  # the other volumes must not fail with it
             if not is_started:
                 raise
-            log.error("volume disconnected; its I/O fails", volume=self._volume, reason=str(error))
+            if self.devices:  # else it is being unstaged, and nbdfuse exits with its mount
+                reason = str(error)
+                log.error("volume disconnected; its I/O fails", volume=self._volume, reason=reason)
         finally:
             self.ended.set()
 
     async def close(self) -> None:
-        """Stop the daemon."""
+        """Stop the programs that serve the file."""
         self._scope.cancel()
         await self.ended.wait()
 
     async def resize(self) -> int:
-        """Extend the file and its devices to the volume's size, and return that."""
-        size_bytes = (await self._client.get(self._volume)).size_bytes
-        if any(mounts.size_of(device) < size_bytes for device in self.devices.values()):
-            # NBD sends the size only to a new connection, which QEMU opens for the next request.
-            self._relay.disconnect()
-            read = (f"if={self._folder / DISK}", "of=/dev/null", "iflag=direct", "count=1")
-            await mounts.run("dd", *read)
-            async with open_monitor(self._folder / "qmp") as monitor:
-                await monitor.execute("block_resize", {"node-name": DISK, "size": size_bytes})
-            await mounts.run("stat", "--cached=never", self._folder / DISK)
-            for device in self.devices.values():
-                await mounts.run("losetup", "--set-capacity", device)
-        return size_bytes
-
-    async def _run_daemon(self) -> None:
-        async def kill(process: trio.Process) -> None:
-            process.kill()  # after SIGTERM, it would wait for its requests
-
-        done = await trio.run_process(_DAEMON, cwd=self._folder, check=False, deliver_cancel=kill)
-        raise CsiError("INTERNAL", f"{_DAEMON[0]} exited with status {done.returncode}")
-
-    async def _export(self) -> None:
-        """Configure the daemon through QMP, because any user can read a command line."""
-        with trio.move_on_after(START_S):
-            while not (self._folder / "pid").exists():
-                await trio.sleep(POLL_S)
-        client = {
-            "driver": "nbd",
-            "node-name": DISK,
-            "server": {"type": "unix", "path": self._socket.name},
-            "export": self.attachment.export,
-            "tls-creds": "tls",
-            "tls-hostname": FAILOVER_TLS_NAME,
-            "reconnect-delay": HOST_RECONNECT_S,
-            "read-only": self.attachment.is_read_only,
-            "discard": "unmap",
-        }
-        export = {
-            "type": "fuse",
-            "id": "file",
-            "node-name": DISK,
-            "mountpoint": str(self._folder / DISK),
-            "writable": not self.attachment.is_read_only,
-        }
-        async with open_monitor(self._folder / "qmp") as monitor:
-            await monitor.execute("blockdev-add", client, deadline_s=START_S)
-            await monitor.execute("block-export-add", export, deadline_s=START_S)
+        """Extend the devices to the volume's size, and return their size."""
+        if self.export.size_bytes < (await self._client.get(self._volume)).size_bytes:
+            await self.export.reopen()
+        for device in self.devices.values():
+            if mounts.size_of(device) < self.export.size_bytes:
+                await loop.resize(device, self.export.size_bytes)
+        return self.export.size_bytes
 
     async def _watch(self) -> None:
         """Raise once the attachment is revoked: processes that wait for I/O cannot be killed."""

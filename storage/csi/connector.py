@@ -18,6 +18,7 @@ from typing import Final
 
 import trio
 
+from atoll.disk_file.proof import WrongDataError, prove
 from atoll.errors import OperatorError
 from atoll.json_types import Json
 from atoll.locks import Locks
@@ -25,9 +26,10 @@ from atoll.log import get_logger
 from atoll.supervisor.answer import Answerer
 from atoll.world import World
 from atoll.world.moment import moment
-from storage.csi import mounts
-from storage.csi.connection import DISK, Connection
+from storage.csi import loop, mounts
+from storage.csi.connection import Connection
 from storage.csi.errors import EXPECTED, CsiError, code_of
+from storage.csi.export import DISK, scratch_device
 from storage.volume.client import VolumeClient
 
 SOCKET: Final = "connector-v1.sock"
@@ -51,6 +53,9 @@ class Connector:
         self._nursery = nursery
         self._connections: dict[str, Connection] = {}
         self._locks = Locks()
+        self._proof_lock = trio.Lock()
+        self._is_proven = False
+        self._corruption = ""
 
     async def run(self) -> None:
         """Serve requests until cancelled; raises OperatorError if another connector does."""
@@ -62,6 +67,7 @@ class Connector:
 
     async def _respond(self, line: str) -> Json:
         methods: dict[str, Callable[..., Awaitable[object]]] = {
+            "prove": self._prove,
             "connect": self._connect,
             "devices": self._devices,
             "has_data": self._has_data,
@@ -88,7 +94,22 @@ class Connector:
     async def _has_data(self, volume: str) -> bool:
         return (await self._client.usage(volume))[""].used_bytes > 0
 
+    async def _prove(self, volume: str) -> None:
+        """Refuse a volume unless this node stores data correctly. One verdict holds for all."""
+        async with self._proof_lock:
+            # A proof that found wrong data is never repeated, because it might pass by chance.
+            if not self._is_proven and not self._corruption:
+                try:
+                    await prove(scratch_device)
+                    self._is_proven = True
+                except WrongDataError as error:
+                    self._corruption = str(error)
+        if not self._is_proven:
+            log.error("refused to serve a volume", volume=volume, reason=self._corruption)
+            raise CsiError("FAILED_PRECONDITION", self._corruption)
+
     async def _connect(self, volume: str, node_id: str, is_read_only: bool) -> str:
+        await self._prove(volume)
         attachments = (await self._client.get(volume)).attachments
         attachment = next((a for a in attachments if a.name == node_id and a.has_failover), None)
         if attachment is None:
@@ -103,8 +124,13 @@ class Connector:
             self._connections[volume] = connection
         is_read_only |= attachment.is_read_only
         if is_read_only not in connection.devices:
-            flags = ["--direct-io=on", *(["--read-only"] if is_read_only else [])]
-            device = await mounts.run("losetup", "--find", "--show", *flags, folder / DISK)
+            file, size_bytes = connection.export.file, connection.export.size_bytes
+            try:
+                device = await loop.attach(file, size_bytes, is_read_only=is_read_only)
+            except CsiError:
+                if not any(folder.glob("loop*")):  # nobody will unstage it
+                    await self._disconnect(volume)
+                raise
             (folder / Path(device).name).touch()
             connection.devices[is_read_only] = device
         return connection.devices[is_read_only]
@@ -122,7 +148,7 @@ class Connector:
             connection.devices.clear()
         for record in list(folder.glob("loop*")):
             record.unlink()  # first: it is better to leak a device than to detach its next user
-            await mounts.run("losetup", "--detach", f"/dev/{record.name}")
+            await loop.detach(f"/dev/{record.name}")
         if connection:
             await _wait_until_released(folder)
             await connection.close()

@@ -29,6 +29,7 @@ class Mount(NamedTuple):
     fs_type: str
     is_read_only: bool
     is_block: bool
+    flags: tuple[str, ...]
 
 
 async def run(*command: str | Path, statuses: Container[int] = (0,)) -> str:
@@ -54,8 +55,18 @@ def find(path: Path) -> Mount | None:
             fs_type, source, *_ = map(os.fsdecode, rest[rest.index(b"-") + 1 :])
             is_block = fs_type in ("devtmpfs", "tmpfs")
             device = f"/dev{os.fsdecode(root)}" if is_block else source
-            return Mount(device, fs_type, flags.startswith(b"ro"), is_block)
+            mode, *others = flags.decode().split(",")
+            return Mount(device, fs_type, mode == "ro", is_block, tuple(others))
     return None
+
+
+async def bind(source: str, target: Path, *, is_read_only: bool) -> None:
+    """Mount a device node or a mounted file system at a second path, with the same flags."""
+    options = ["bind"]
+    if is_read_only:  # this takes a remount, which clears each flag that it does not name
+        mount = find(Path(source))
+        options += ["ro", *(mount.flags if mount else ())]
+    await run("mount", "-o", ",".join(options), "--", source, target)
 
 
 async def unmount(path: Path, *flags: str) -> None:

@@ -11,17 +11,24 @@ from typing import Any, Final
 import trio
 
 from atoll.json_types import Json
+from atoll.log import get_logger
 from atoll.supervisor.answer import ask
 from atoll.world import Network
 from storage.csi import mounts
-from storage.csi.arguments import name_for, read_access, require
+from storage.csi.arguments import Access, name_for, read_access, require
 from storage.csi.connector import SOCKET, VOLUMES_MAX
-from storage.csi.errors import CsiError
+from storage.csi.errors import EXPECTED, CsiError
 from storage.csi.messages import Message
 
 _CAPABILITIES: Final = (1, 2, 3)
 """STAGE_UNSTAGE_VOLUME, GET_VOLUME_STATS and EXPAND_VOLUME."""
 _BYTES, _INODES = 1, 2
+_OLD_CONNECTOR: Final = (
+    "this node's connector is from Atoll 0.4.0, which can store wrong data; "
+    "drain the node, and delete its connector pod"
+)
+
+log = get_logger()
 
 
 class Node:
@@ -44,20 +51,33 @@ class Node:
         """Connect a volume, and unless it is a raw block device, format and mount it."""
         require(request, "volume_id", "staging_target_path", "volume_capability")
         access, path = read_access(request.volume_capability), Path(request.staging_target_path)
+        await self._require_proof(request)
         device = await self._request("connect", request, self._node_id, access.is_read_only)
         if access.is_block:
             return
-        mount = mounts.find(path)
-        if mount is None or mount.device != device:
-            await mounts.unmount(path)  # that of a connection that has ended
-            has_data = partial(self._request, "has_data", request)
-            fs_type = await mounts.ensure_file_system(device, access.fs_type, has_data)
-            flags = ["ro" if mounts.is_read_only(device) else "rw", *access.flags]
-            if fs_type == "xfs":
-                flags.append("nouuid")  # a clone has the UUID of its source
-            await mounts.run("mount", "-t", fs_type, "-o", ",".join(flags), "--", device, path)
-        elif access.fs_type not in ("", mount.fs_type):
-            raise CsiError("ALREADY_EXISTS", f"{request.volume_id} is staged as {mount.fs_type}")
+        if (mount := mounts.find(path)) and mount.device == device:
+            if access.fs_type not in ("", mount.fs_type):
+                message = f"{request.volume_id} is staged as {mount.fs_type}"
+                raise CsiError("ALREADY_EXISTS", message)
+            await mounts.grow(path)
+            return
+        try:
+            await self._mount(request, access, device, path)
+        except EXPECTED:
+            try:  # the kubelet does not unstage a volume whose staging has failed
+                await self.node_unstage_volume(request)
+            except EXPECTED as error:
+                log.warning("cannot undo a stage", volume=request.volume_id, reason=str(error))
+            raise
+
+    async def _mount(self, request: Message, access: Access, device: str, path: Path) -> None:
+        await mounts.unmount(path)  # that of a connection that has ended
+        has_data = partial(self._request, "has_data", request)
+        fs_type = await mounts.ensure_file_system(device, access.fs_type, has_data)
+        flags = ["ro" if mounts.is_read_only(device) else "rw", *access.flags]
+        if fs_type == "xfs":
+            flags.append("nouuid")  # a clone has the UUID of its source
+        await mounts.run("mount", "-t", fs_type, "-o", ",".join(flags), "--", device, path)
         await mounts.grow(path)  # a clone may be larger than its source
 
     async def node_unstage_volume(self, request: Message) -> None:
@@ -71,6 +91,7 @@ class Node:
         require(request, "volume_id", "target_path", "volume_capability", "staging_target_path")
         access, target = read_access(request.volume_capability), Path(request.target_path)
         is_read_only = access.is_read_only or request.readonly
+        await self._require_proof(request)
         if access.is_block:  # a read-only mount would not protect a writable device
             source = device = await self._request("connect", request, self._node_id, is_read_only)
         else:
@@ -89,7 +110,7 @@ class Node:
             target.touch()
         else:
             target.mkdir(exist_ok=True)
-        await mounts.run("mount", "-o", "bind,ro" if is_read_only else "bind", "--", source, target)
+        await mounts.bind(source, target, is_read_only=is_read_only)
 
     async def node_unpublish_volume(self, request: Message) -> None:
         """Unmount and remove a workload's path."""
@@ -120,6 +141,15 @@ class Node:
         # The staged mount is writable, even if the workload's is not.
         await mounts.grow(Path(request.staging_target_path or request.volume_path))
         return {"capacity_bytes": size_bytes}
+
+    async def _require_proof(self, request: Message) -> None:
+        """Refuse unless the connector has proven its data path. Updates do not replace it."""
+        try:
+            await self._request("prove", request)
+        except CsiError as error:
+            if str(error) == "'prove'":  # how 0.4.0 reports an unknown method
+                raise CsiError("FAILED_PRECONDITION", _OLD_CONNECTOR) from error
+            raise
 
     async def _find(self, request: Message, path: str) -> mounts.Mount:
         mount = mounts.find(Path(path))

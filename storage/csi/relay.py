@@ -13,6 +13,7 @@ from typing import Final
 import trio
 
 from atoll.control.failover.splice import End, splice
+from atoll.together import together
 from atoll.world import Listener, Network, Stream
 from atoll.world.real import SocketStream
 
@@ -33,36 +34,37 @@ class Relay:
         self.interrupted = trio.Event()
         self._network = network
         self._addresses = list(addresses)
-        self._current = trio.CancelScope()
 
     def prefer(self, addresses: Sequence[str]) -> None:
         """Try these nodes first. The others are kept, because they may come back."""
         self._addresses = list(dict.fromkeys([*addresses, *self._addresses]))[:ADDRESSES_MAX]
 
-    def disconnect(self) -> None:
-        """Make QEMU reconnect."""
-        self._current.cancel()
-
     async def run(self, listener: Listener) -> None:
-        """Relay one connection at a time. On cancel: it is closed."""
-        async with aclosing(listener):
+        """Relay QEMU's connections, two of them during a resize. On cancel: they are closed."""
+        async with aclosing(listener), together() as nursery:
             while True:
-                async with aclosing(await listener.accept()) as client:
-                    with trio.CancelScope() as self._current:
-                        await self._serve(client)
-                self.interrupted.set()
+                nursery.start_soon(self._serve, await listener.accept())
 
     async def _serve(self, client: Stream) -> None:
-        for address in list(self._addresses):
-            self._addresses.sort(key=address.__eq__)  # the next connection tries it last
-            with trio.move_on_after(GREETING_S) as scope, suppress(OSError):
-                async with aclosing(await self._network.connect(address)) as server:
-                    if greeting := await server.receive():
-                        scope.deadline = float("inf")
-                        _detect_silence(server)
-                        await client.send(greeting)
-                        return await splice(End(client, client), End(server, server))
-        return None
+        async with aclosing(client):
+            for address in list(self._addresses):
+                has_responded = await self._pass_to(address, client)
+                self._addresses.sort(key=address.__eq__)  # the next connection tries it last
+                if has_responded:
+                    break
+        self.interrupted.set()
+
+    async def _pass_to(self, address: str, client: Stream) -> bool:
+        """Relay a connection until it ends. Return False if the node sends no greeting."""
+        greeting = b""
+        with trio.move_on_after(GREETING_S) as scope, suppress(OSError):
+            async with aclosing(await self._network.connect(address)) as server:
+                if greeting := bytes(await server.receive()):
+                    scope.deadline = float("inf")
+                    _detect_silence(server)
+                    await client.send(greeting)
+                    await splice(End(client, client), End(server, server))
+        return bool(greeting)
 
 
 def _detect_silence(stream: Stream) -> None:

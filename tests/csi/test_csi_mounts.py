@@ -1,13 +1,17 @@
 """The driver with a real store, loop devices and mounts."""
 
 import os
+import random
 import re
+import subprocess
 from pathlib import Path
 
 import grpc
 import pytest
 
+from tests.cloud.running_cloud import wait_for
 from tests.cloud.volume_commands import run, volume
+from tests.conformance.blocks import Blocks
 from tests.csi.driver import (
     BLOCK,
     FILES,
@@ -19,7 +23,7 @@ from tests.csi.driver import (
 )
 
 pytestmark = [pytest.mark.long, pytest.mark.sandbox]
-DATA = bytes(range(256)) * 4096
+DATA = random.Random(0).randbytes(MIB)
 EXT4 = FILES | {"mount": {"fs_type": "ext4", "mount_flags": ["noatime"]}}
 
 
@@ -81,6 +85,22 @@ def test_a_mount_survives_restarts_of_the_driver_and_the_volume_process(hosts, s
     host.unmount("restarts")
     assert (host.mount("restarts") / "file").read_bytes() == DATA
     host.unmount("restarts")
+
+
+def test_writes_in_flight_survive_the_death_of_the_volume_process(hosts, store):
+    host, blocks = hosts[0], Blocks(seed=1, size_bytes=32 * MIB)
+    host.create("in-flight", blocks.size_bytes)
+    path = host.mount("in-flight", BLOCK)
+    statistics = Path(f"/sys/dev/block/7:{os.minor(path.stat().st_rdev)}/stat")
+    written_before = statistics.read_text().split()[4]
+    with subprocess.Popen(blocks.command(path), stdout=subprocess.DEVNULL) as writer:
+        wait_for(lambda: statistics.read_text().split()[4] != written_before)
+        store.kill("nbd")
+        assert writer.poll() is None
+    assert writer.returncode == 0
+    host.unmount("in-flight")
+    blocks.check(hosts[1].mount("in-flight", BLOCK))
+    hosts[1].unmount("in-flight")
 
 
 @pytest.mark.parametrize("ending", ["stop", "kill"])

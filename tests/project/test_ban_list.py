@@ -33,6 +33,7 @@ class Ban:
 
 
 MAKERS = ("atoll/world/*.py",)
+PROOF = "atoll/disk_file/proof.py"  # it tests the real kernel, which no World can stand for
 CLOCKS = ("time", "monotonic_ns", "perf_counter", "perf_counter_ns", "sleep")
 BANS = (
     *(Ban(f"time.{name}", f"{WORLD}.clock, or trio's clock") for name in CLOCKS),
@@ -48,13 +49,15 @@ BANS = (
     Ban("os.urandom", f"{WORLD}.random"),
     *(
         Ban(f"os.{name}", f"{WORLD}.disk", MAKERS)
-        for name in ("fsync", "fdatasync", "link", "rename", "unlink", "listdir")
+        for name in ("fdatasync", "link", "rename", "unlink", "listdir")
     ),
+    Ban("os.fsync", f"{WORLD}.disk", (*MAKERS, PROOF)),
     Ban(
         "os.open",
         f"{WORLD}.disk",
         (
             *MAKERS,
+            PROOF,
             "atoll/privileges/view.py",
             "net/agent/tuntap.py",
             "compute/driver/qemu/folder.py",
@@ -82,11 +85,12 @@ BANS = (
         )
     ),
     Ban("backports", "atoll.zstd", ("atoll/zstd.py",)),
-    Ban("tempfile", f"{WORLD}.disk", ("atoll/testing.py",)),
+    Ban("tempfile", f"{WORLD}.disk", ("atoll/testing.py", PROOF)),
     Ban(
         "shutil",
         f"{WORLD}.disk",
         (
+            PROOF,
             "atoll/host/changes.py",
             "atoll/host/programs.py",
             "atoll/privileges/copies.py",
@@ -133,6 +137,7 @@ BANS = (
         "trio.run_process",
         ROLE,
         (
+            "atoll/disk_file/programs.py",
             "compute/driver/qemu/process.py",
             "compute/driver/qemu/program.py",
             "net/service/balancers/certificates.py",  # a key may take hours to read
