@@ -59,7 +59,7 @@ async def test_bytes_and_frames_pass_the_adapters(rig: VsphereRig, tmp_path: Pat
             with pytest.raises(BlockingIOError):
                 host.recv(2000)
 
-        assert len(GuestFolder(real_world().disk, folder).processes()) == 2, "for the watchdog"
+        assert len(GuestFolder(real_world().disk, folder).processes()) == 3, "for the watchdog"
         await driver.plug_port(one.id, new_id(), rig.new_tap())
         with pytest.raises(DriverError, match="no VLAN from 7 to 8 is free"):
             await driver.plug_port(one.id, new_id(), rig.new_tap())

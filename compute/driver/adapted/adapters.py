@@ -1,35 +1,40 @@
-"""One adapter process per device of a guest. Like the guest, it outlives the agent.
+"""One adapter per device of a guest. Like the guest, it outlives the agent.
 
     ID-flat.vmdk   a disk as a raw file, through FUSE; ESXi requires this name
     ID.port        marks that the port may have a bridge
-    ID.pid         the adapter's process id
+    ID.pid         the process id of the adapter's QEMU
+    ID.fuse.pid    the process id of a disk's nbdfuse
+    ID.nbd         the socket between those two
 
 All functions here block, and raise `OSError`.
 """
 
 from __future__ import annotations
 
-import json
 import os
 import select
 import signal
+from collections.abc import Collection
 from contextlib import suppress
 from pathlib import Path
 
 from atoll import linux
+from atoll.disk_file.programs import daemon_command, fuse_command
+from atoll.json_types import Json
 from atoll.supervisor.lock import holder
 from atoll.world import Disk as Files
 from compute.driver.adapted.hypervisor import Bridged
 from compute.driver.interface import Tap
 from compute.driver.qemu.devices import device_name, disk_node, explain, socket_of
-from compute.driver.qemu.folder import open_folders
-from compute.driver.qemu.process import KILL_DEADLINE_S, run
+from compute.driver.qemu.folder import GuestFolder, open_folders
+from compute.driver.qemu.process import KILL_DEADLINE_S, run, run_detached
 from compute.preflight import PROGRAM
 from compute.protocol.desired_state import Disk
 
 DISK, PORT = "-flat.vmdk", ".port"
 RECONNECT_S = 86_400
 """These guests are not paused when a disk goes offline, so their I/O has to wait for it."""
+_FUSE_PID = ".fuse.pid"
 _NOBODY = "65534:65534"
 
 
@@ -62,27 +67,37 @@ class Adapters:
         return frozenset(name.removesuffix(DISK).removesuffix(PORT) for name in names)
 
     def process(self, device_id: str) -> int | None:
-        """Return the pid of a device's adapter, or None if it is not running."""
+        """Return the pid of a device's QEMU, or None if it is not running."""
         return holder(self._folder / f"{device_id}.pid")
+
+    def is_running(self, device_id: str) -> bool:
+        """Return whether all processes of a device's adapter are running.
+
+        A disk's adapter from 0.4.0 has no nbdfuse. It can store wrong data, so it must not count.
+        """
+        is_disk = f"{device_id}{DISK}" in self._files.entries(self._folder)
+        return bool(self.process(device_id) and (not is_disk or self._fuse_process(device_id)))
 
     def serve(self, disk: Disk) -> Path:
         """Start a disk's adapter, and return the raw file that it provides."""
-        file = self._folder / f"{disk.id}{DISK}"
-        self._files.replace(file, b"")
-        export = {"type": "fuse", "id": "file", "node-name": device_name(disk.id)}
-        options = {"mountpoint": str(file), "writable": not disk.is_read_only, "allow-other": "off"}
         with open_folders([socket_of(disk).parent]) as folders:
             node = disk_node(disk, folders) | {"reconnect-delay": RECONNECT_S}
-            arguments = ("--blockdev", json.dumps(node), "--export", json.dumps(export | options))
             try:
-                run(
-                    "qemu-storage-daemon",
-                    *self._detached(disk.id),
-                    *arguments,
-                    fds=folders.values(),
-                )
+                return self.serve_node(disk.id, node, folders.values())
             except OSError as error:
                 raise OSError(explain(str(error), folders)) from error
+
+    def serve_node(self, disk_id: str, node: Json, fds: Collection[int] = ()) -> Path:
+        """Like `serve`, for a block node of QEMU and the descriptors that it names."""
+        file, pid_file = self._folder / f"{disk_id}{DISK}", self._folder / f"{disk_id}{_FUSE_PID}"
+        self._files.replace(file, b"")
+        self._files.unlink(pid_file)
+        with open_folders([self._folder]) as folders:
+            (fd,) = folders.values()
+            socket = f"/proc/self/fd/{fd}/{disk_id}.nbd"  # the real path may be too long
+            daemon = daemon_command(node, socket, is_read_only=node.get("read-only", False))
+            run(*daemon, *self._detached(disk_id), fds=(*fds, fd))
+            run_detached(fuse_command(file, socket, pid_file), pid_file, fds=(fd,))
         return file
 
     def bridge(self, port_id: str, tap: Tap) -> Bridged:
@@ -109,8 +124,9 @@ class Adapters:
 
     def remove(self, device_id: str) -> None:
         """Stop a device's adapter, and delete its files, mount and interfaces."""
-        if pid := self.process(device_id):
-            _kill(pid)
+        for pid in (self.process(device_id), self._fuse_process(device_id)):
+            if pid:
+                _kill(pid)
         names = [one for one in self._files.entries(self._folder) if one.startswith(device_id)]
         if f"{device_id}{DISK}" in names:
             with suppress(OSError):  # it was never mounted
@@ -122,6 +138,11 @@ class Adapters:
             run("nft", f"table bridge {link}; delete table bridge {link}")
         for name in names:
             self._files.unlink(self._folder / name)
+
+    def _fuse_process(self, device_id: str) -> int | None:
+        folder = GuestFolder(self._files, self._folder)
+        pid = folder.pid(f"{device_id}{_FUSE_PID}")
+        return pid if pid in folder.processes() else None
 
     def _detached(self, device_id: str) -> tuple[str, ...]:
         return ("--daemonize", "--pidfile", str(self._folder / f"{device_id}.pid"))

@@ -6,14 +6,18 @@ Each guest has a folder, and a virtual machine that exists until the guest's pow
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
+from contextlib import asynccontextmanager
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
 import trio
 
+from atoll.disk_file.proof import prove
 from atoll.errors import OperatorError
+from atoll.json_types import Json
 from atoll.world import DiskError, Stream, World
 from compute.driver.adapted.adapters import Adapters
 from compute.driver.adapted.hypervisor import Hypervisor
@@ -34,16 +38,31 @@ async def adapt(hypervisor: Hypervisor, folder: Path, world: World) -> AdaptedDr
     """Return a driver for a hypervisor, after checking that it responds. On cancel: no effect.
 
     Raises:
-        OperatorError: the process is not root, or the hypervisor does not respond.
+        OperatorError: the process is not root, the hypervisor does not respond, or the disks'
+            adapters do not store data correctly.
     """
     if os.geteuid() != 0:
         raise OperatorError("compute.driver: this driver needs root; `qemu` does not")
     driver = AdaptedDriver(hypervisor, folder.absolute(), world)
     try:
         await driver.describe()
-    except DriverError as error:
+        await prove(partial(_scratch_file, world))
+    except (DriverError, OperatorError) as error:
         raise OperatorError(f"compute.driver: {error}") from error
     return driver
+
+
+@asynccontextmanager
+async def _scratch_file(world: World, node: Json, folder: Path) -> AsyncIterator[Path]:
+    """Yield the file of an adapter for a block node. On cancel: the adapter is stopped."""
+    adapters = Adapters(world.disk, folder)
+    try:
+        with trio.fail_after(CALL_DEADLINE_S, shield=True):  # or it could start after `remove`
+            file = await world.threads.run_apart(adapters.serve_node, "scratch", node)
+        yield file
+    finally:
+        with trio.move_on_after(CALL_DEADLINE_S, shield=True):
+            await world.threads.run_apart(adapters.remove, "scratch")
 
 
 class AdaptedDriver(BasicDriver):
@@ -223,7 +242,7 @@ class AdaptedDriver(BasicDriver):
             if _READY not in marks:
                 return folder.found(phase)
             phase = Phase.READY
-        if lost := sorted(one for one in devices if not adapters.process(one)):
+        if lost := sorted(one for one in devices if not adapters.is_running(one)):
             return folder.found(Phase.BROKEN, f"the adapter of {lost[0]} has ended")
         observed = replace(folder.found(phase), devices=devices, halves=adapters.ids() - devices)
         if spec is None:

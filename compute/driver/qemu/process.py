@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import os
+import select
 import signal
 import subprocess
 from collections.abc import Collection, Sequence
 from pathlib import Path
-from subprocess import DEVNULL, STDOUT
+from subprocess import DEVNULL, PIPE, STDOUT
+from typing import IO, cast
 
 import trio
 
@@ -66,6 +68,29 @@ def run(*command: str, fds: Collection[int] = ()) -> None:
         except subprocess.SubprocessError as error:
             output.seek(0)
             raise OSError(output.readline().strip() or f"{command[0]} failed") from error
+
+
+def run_detached(command: Sequence[str], pid_file: Path, fds: Collection[int] = ()) -> None:
+    """Detach a program that cannot do so itself, and block until it has written its pid file.
+
+    The program must ignore SIGPIPE, because nobody reads its output afterwards.
+
+    Raises:
+        OSError: it exited, with its output as the message, or it did not start in time.
+    """
+    with subprocess.Popen(
+        ["setsid", "--fork", *command], pass_fds=fds, stdin=DEVNULL, stdout=PIPE, stderr=STDOUT
+    ) as process:
+        output, exited = cast("IO[bytes]", process.stdout), select.poll()
+        exited.register(output, select.POLLHUP)
+        for _ in range(round(RUN_DEADLINE_S / POLL_S)):
+            if exited.poll(POLL_S * 1000):
+                raise OSError(
+                    output.readline().decode(errors="replace").strip() or f"{command[0]} failed"
+                )
+            if pid_file.exists() and pid_file.stat().st_size:
+                return
+    raise TimeoutError(f"{command[0]} did not start within {RUN_DEADLINE_S:g} s")
 
 
 async def ended(folder: GuestFolder, deadline_s: float, name: str = "pid") -> bool:
