@@ -22,9 +22,10 @@ from typing import Any, NamedTuple, Protocol, TypeAlias
 
 from atoll.aws.principal import Principal
 from atoll.catalog import CatalogEntry
+from atoll.cluster_time import ClusterTime
 from atoll.config import Config
 from atoll.failures import ConflictError
-from atoll.world import World
+from atoll.world import Clock, World, wall_s
 
 BINARY = "application/octet-stream"
 PARTS_MAX = 10_000
@@ -199,6 +200,9 @@ class Account(Protocol):
             limit: the maximum number of objects.
         """
 
+    async def cluster_time(self) -> ClusterTime:
+        """Return the time on which a deletion may rest."""
+
     async def usage(self) -> Held | None:
         """Return what the account holds, or None if nothing was ever written to it."""
 
@@ -271,6 +275,19 @@ class ObjectStore(Protocol):
 
         It is None for a store that is all within this process.
         """
+
+
+async def confirmed_time_s(store: ObjectStore, clock: Clock) -> float:
+    """Return the time by which a service may delete what has expired; see `ClusterTime`.
+
+    A single node has only its own clock, so its store is not opened.
+
+    Raises:
+        UnavailableError: the store cannot be opened.
+    """
+    if not await store.has_several_nodes():
+        return wall_s(clock)
+    return (await store.service("clock").cluster_time()).confirmed_s()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

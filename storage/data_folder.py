@@ -43,6 +43,11 @@ class StorageFolder:
         return self.root / "past.json"
 
     @property
+    def clocks(self) -> Path:
+        """What the keeper has seen of the nodes' clocks since the machine booted."""
+        return self.root / "clocks.json"
+
+    @property
     def paused(self) -> Path:
         """Which of the keeper's duties an operator paused; absent for none."""
         return self.root / "paused.json"

@@ -33,10 +33,16 @@ BACKLOG = 128
 
 
 class SimulatedClock:
-    """A clock that shows trio's time. `offset_ns` shifts physical time."""
+    """A clock that shows trio's time.
+
+    Attributes:
+        offset_ns: shifts physical time, as setting the clock does.
+        skipped_s: time that has passed on both clocks without trio's time passing.
+    """
 
     def __init__(self) -> None:
         self.offset_ns = 0
+        self.skipped_s = 0.0
 
     def wall_ns(self) -> int:
         """Return physical time in nanoseconds since 1970."""
@@ -45,9 +51,9 @@ class SimulatedClock:
     def monotonic_s(self) -> float:
         """Return seconds on a clock that never goes back."""
         try:
-            return trio.current_time()
+            return trio.current_time() + self.skipped_s
         except RuntimeError:
-            return 0.0
+            return self.skipped_s
 
 
 class MemoryStream:

@@ -12,7 +12,6 @@ from functools import partial
 from typing import Final
 
 from atoll.cluster_secret import Secret
-from atoll.world import wall_s
 from storage.importer.copier import MD5, Copier
 from storage.importer.deletions import DeletionLog
 from storage.importer.fingerprints import is_untouched
@@ -184,7 +183,7 @@ class FallThrough:
             raise VersionMissingError(name)
         if condition is not None:
             condition(record)
-        if protects(record.system, wall_s(store.world.clock), bypass_governance=bypass_governance):
+        if protects(record.system, store.time.confirmed_s(), bypass_governance=bypass_governance):
             raise LockedError(name)
         await self._uncover(container, name, version)
         await self._deletions.add(container, name, version)

@@ -16,7 +16,7 @@ from storage.model.container import ContainerRecord
 from storage.model.errors import ContainerMissingError, PreconditionFailedError, StoreError
 from storage.model.object import PARTS, ObjectRecord, State
 from storage.model.reserved import parts_of
-from storage.model.timestamp import Timestamp, at_milliseconds
+from storage.model.timestamp import Timestamp, at_milliseconds, milliseconds
 from storage.proxy.engine import Attributes, BytesBody, Shown, Versioning
 from storage.proxy.manifest import Manifest, Segment
 from storage.proxy.multipart.parts import Parts, part_name, upload_prefix
@@ -91,7 +91,8 @@ class VersionCopy:
         try:
             with trio.move_on_after(allowed_s) as patience:
                 manifest = await copy_parts(upload_id)
-            if patience.cancelled_caught:
+            # After the clock was set forward, the sweeper may have removed the first parts.
+            if patience.cancelled_caught or wall_ms(world.clock) > milliseconds(due):
                 raise SourceError(f"the copy took longer than {allowed_s} s")
         except StoreError:
             await self.discard_parts(upload_id)

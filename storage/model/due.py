@@ -42,6 +42,11 @@ class Due(NamedTuple):
     subject: bytes
     names: tuple[Any, ...]
 
+    @property
+    def time_s(self) -> int:
+        """When it is due, in seconds since 1970."""
+        return int.from_bytes(self.key[:8])
+
 
 def due_key(time_s: int, kind: int, subject: bytes) -> bytes:
     """Return the key of an entry: time, kind, subject."""

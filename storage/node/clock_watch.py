@@ -11,6 +11,7 @@ from collections.abc import Collection, Mapping
 
 import trio
 
+from atoll.cluster_time import ClusterTime
 from atoll.log import get_logger
 from atoll.ticking import note_activity, rest
 from atoll.world import Clock, wall_ms
@@ -52,14 +53,15 @@ class ClockWatch:
         self._others = others
         self._drift_ms_max = drift_ms_max
 
-    async def run(self, interval_s: float) -> None:
-        """Compare the clocks once per interval, until cancelled.
+    async def run(self, time: ClusterTime, interval_s: float) -> None:
+        """Compare the clocks and record them in `time` once per interval, until cancelled.
 
         Each time it also draws a timestamp. That one is later than all that this node wrote before
         physical time jumped back, so the node keeps accepting its own timestamps.
         """
         while True:
             self.compare()
+            time.observe()
             if not self._hybrid.drift_ms:
                 self._hybrid.now()
             await rest(interval_s)

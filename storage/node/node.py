@@ -17,6 +17,7 @@ from atoll.cluster_secret import (
     ClusterSecret,
     Secret,
 )
+from atoll.cluster_time import ClusterTime
 from atoll.config import Config, DeviceSettings, SupervisorSettings
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError, RefusedError
@@ -36,6 +37,7 @@ from storage.model.features import SHARDS
 from storage.model.index import IndexFailedError, OpenIndex
 from storage.model.path import PathHasher
 from storage.model.timestamp import ZERO, HybridClock, process_id
+from storage.node.clock_history import keep_history, read_history
 from storage.node.clock_watch import ClockWatch
 from storage.node.features import ClusterFeatures, Survey
 from storage.node.following import RingFollower
@@ -240,11 +242,12 @@ async def open_node(
         clock = _open_clock(
             world, process_id(identity.number, slot, world.random.randrange(256)), local, settings
         )
+        time = ClusterTime(world.clock, peers.clock_offsets, read_history(world, folder.clocks))
         watch = ClockWatch(world.clock, clock, peers.known, settings.clock_drift_ms_max)
         voters = Voters(replicas, settings.write_deadline_s, peers.links)
         voters.latencies.uploads.lossy = peers.lossy
         hasher = PathHasher(bytes.fromhex(cluster.hash_salt))
-        store = Store(world, clock, hasher, placement, voters, _engine_settings(config))
+        store = Store(world, clock, hasher, placement, voters, _engine_settings(config), time)
         load(MASTER_KEYS)(store, data)
         store.encryption.is_default = settings.object_encryption
         ask = ask_supervisor(world, DataFolder(data))
@@ -266,7 +269,7 @@ async def open_node(
             features,
         )
         async with trio.open_nursery() as nursery:
-            _start_tasks(nursery, node, watch, intervals)
+            _start_tasks(nursery, node, slot, watch, intervals)
             yield node
             nursery.cancel_scope.cancel()
     finally:
@@ -274,11 +277,15 @@ async def open_node(
 
 
 def _start_tasks(
-    nursery: trio.Nursery, node: Node, watch: ClockWatch, intervals: Intervals
+    nursery: trio.Nursery, node: Node, slot: int, watch: ClockWatch, intervals: Intervals
 ) -> None:
+    world, time = node.store.world, node.store.time
+    if slot == KEEPER_SLOT:
+        nursery.start_soon(keep_history, world, node.folder.clocks, time, intervals.nodes_s)
+    node.peers.on_clock_change = watch.compare
     nursery.start_soon(node.local.run, intervals.devices_s, intervals.awaited_s)
     nursery.start_soon(node.peers.run, intervals.nodes_s)
-    nursery.start_soon(watch.run, intervals.nodes_s)
+    nursery.start_soon(watch.run, time, intervals.nodes_s)
     nursery.start_soon(node.follower.run, intervals.rings_s)
     nursery.start_soon(spare_indexes, node.local, node.store.payloads.intakes)
     nursery.start_soon(node.store.records.writes.late_rows.run)

@@ -54,6 +54,9 @@ VOLUME_PORT = "volume_port"
 LOOK_DEADLINE_S = 5.0
 LOOK_INTERVAL_S = 1.0
 MEETING_S = 2.0
+CLOCK_CHANGE_S_MIN = 1.0
+CLOCK_AGE_S_MAX = 30.0
+"""How long the reading of a node's clock counts. An idle node asks every `IDLE_TICK_S`."""
 log = get_logger()
 
 
@@ -66,6 +69,7 @@ class Known:
         devices: device number → device id, as it last reported.
         epoch: the epoch of its rings, as it last reported.
         clock_ahead_s: how far its clock is ahead of ours.
+        clock_offset_s: its time minus our monotonic time, which no jump of our clock changes.
         latest_ahead_s: how far the latest timestamp that it knows is ahead of our clock.
         heard_at: when it last reported, by trio's clock.
         is_met: whether it has ever answered.
@@ -77,6 +81,7 @@ class Known:
     devices: dict[int, str] = field(default_factory=dict)
     epoch: int = 0
     clock_ahead_s: float = 0.0
+    clock_offset_s: float = 0.0
     latest_ahead_s: float = 0.0
     heard_at: float = -math.inf
     is_met: bool = False
@@ -99,6 +104,10 @@ class Peers:
             it.
         required: returns the names of the features without which a node is refused.
         secret: follows rotations; None for a command that is over in a moment.
+
+    Attributes:
+        on_clock_change: is called when a node's clock turns out to differ from what was known,
+            before its devices are used.
     """
 
     def __init__(
@@ -127,12 +136,14 @@ class Peers:
         self._epochs = epochs
         self._read_ahead = ReadAhead()
         self._rings: Rings | None = None
+        self._others: list[str] = []
         self._scopes: dict[str, trio.CancelScope] = {}
         self._changed = trio.Event()
         self._meetings = trio.lowlevel.ParkingLot()
         self.links: dict[int, Meter] = {}  # by device
         self.lossy: set[int] = set()  # the devices whose links lose packets
         self.known: dict[str, Known] = {}
+        self.on_clock_change: Callable[[], None] = lambda: None
         self.secret = secret or Versions.of(cluster).current
         self.identity = Identity(self._hello, Derived(self.secret, handshake_key))
 
@@ -148,6 +159,7 @@ class Peers:
     def follow(self, rings: Rings) -> None:
         """Learn from the rings which devices and nodes there are; called again on each change."""
         self._rings = rings
+        self._others = list(self._addresses())
         for number, device in rings.devices.items():
             if not self._node.owns(device) and number not in self._replicas:
                 self._replicas[number] = AbsentReplica(number, "its node was not reached yet")
@@ -158,6 +170,12 @@ class Peers:
             self.links.pop(number, None)
         self._changed.set()
         self._meetings.unpark_all()
+
+    def clock_offsets(self) -> list[float | None]:
+        """Return the `Known.clock_offset_s` of each other node; None for one that is silent."""
+        since = trio.current_time() - CLOCK_AGE_S_MAX
+        nodes = map(self.known.get, self._others)
+        return [node.clock_offset_s if node and node.heard_at > since else None for node in nodes]
 
     async def meet_all(self) -> None:
         """Wait until every node in the rings has answered, but at most `MEETING_S`."""
@@ -248,9 +266,13 @@ class Peers:
                 self._past.hear(parse_history(past))
                 self._look_back()
             between_ns = (asked_ns + clock.wall_ns()) / 2
+            former_ahead_s = known.clock_ahead_s
             known.clock_ahead_s = (wall_ns - between_ns) / 1e9
+            known.clock_offset_s = wall_ns / 1e9 - clock.monotonic_s()
             known.latest_ahead_s = latest_ms / 1e3 - between_ns / 1e9
             known.heard_at = trio.current_time()
+            if abs(known.clock_ahead_s - former_ahead_s) > CLOCK_CHANGE_S_MIN:
+                self.on_clock_change()
             self._measure(known, asked_s, known.heard_at)
             if known.epoch != epoch:
                 note_activity()

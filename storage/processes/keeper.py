@@ -415,6 +415,7 @@ class Keeper:
             backlog_max=settings.notification_backlog_max,
             lasting=[self._rules.replicator.route],
             request=request,
+            time=self._node.store.time,
         )
         await self._delivery.run(settings.notification_interval_s)
 

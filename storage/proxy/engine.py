@@ -11,6 +11,7 @@ from contextlib import AbstractAsyncContextManager
 from enum import Enum
 from typing import NamedTuple, Protocol, TypeAlias
 
+from atoll.cluster_time import ClusterTime
 from atoll.features import FeatureGate
 from atoll.world import World
 from storage.model.account import AccountRecord
@@ -213,6 +214,7 @@ class Engine(Protocol):
 
     world: World
     clock: HybridClock
+    time: ClusterTime
     features: FeatureGate
 
     @property

@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Final
 
+from atoll.cluster_time import ClusterTime
 from atoll.concurrency import both
 from atoll.features import FeatureGate, FixedFeatures
 from atoll.invariant import invariant
@@ -93,6 +94,7 @@ class Store:
         placement: Placement,
         voters: Voters,
         settings: EngineSettings,
+        time: ClusterTime | None = None,
     ) -> None:
         self.features: FeatureGate = FixedFeatures()
         self.keys: SealKeys = NoKeys()
@@ -100,9 +102,10 @@ class Store:
         self.guard: Callable[[str], Awaitable[None]] | None = None
         self.world = world
         self.clock = clock
+        self.time = time or ClusterTime(world.clock)
         self.hasher = hasher
         self._placement = placement
-        context = EngineContext(world, clock, hasher, placement, voters, settings)
+        context = EngineContext(world, clock, hasher, placement, voters, settings, self.time)
         self.records = records = assemble(context, lambda: self.features.is_active(PACKS))
         self.payloads = StoredPayloads(context, lambda: self.features.is_active(PACKS))
         self.containers = Containers(records)

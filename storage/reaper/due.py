@@ -12,7 +12,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from atoll.cluster_time import ClusterTime
 from atoll.world import World, wall_s
+from storage.device.transaction import PARTS_GRACE_S
 from storage.duties.failures import isolate
 from storage.model.due import Due, DueKind
 from storage.model.mutation import ClearDue
@@ -101,6 +103,13 @@ def _describe(due: Due) -> str:
     return f"object {path}" if path else f"range {due.subject.hex()}"
 
 
+def _is_confirmed(due: Due, time: ClusterTime) -> bool:
+    """Tell whether a deletion is due, also if this node's clock is wrong."""
+    if due.kind == DueKind.RECLAIM_TIER:  # its writer may still send the record again
+        return time.is_older(due.time_s - PARTS_GRACE_S, PARTS_GRACE_S)
+    return due.time_s <= time.confirmed_s()
+
+
 async def _settle(due: Due, store: Store, replica: LocalReplica, report: DueReport) -> bool:
     """Carry out an entry; return whether it can be cleared."""
     if due.kind == DueKind.LIST:
@@ -111,6 +120,8 @@ async def _settle(due: Due, store: Store, replica: LocalReplica, report: DueRepo
         if replica.is_filled:
             await see_to_write(store, replica, due)
         return replica.is_filled
+    if not _is_confirmed(due, store.time):
+        return False
     if due.kind == DueKind.EXPIRE:
         account, container_name, name, version = due.names
         container = await store.container(account, container_name)

@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from atoll.world import World, wall_ms
+from atoll.world import World
 from storage.device.scan_gate import ScanGate
 from storage.duties.failures import isolate, isolate_object
 from storage.model.container import TABLE, ContainerRecord, read_container
@@ -27,7 +27,7 @@ from storage.model.reserved import (
 )
 from storage.model.seal import DamagedError
 from storage.model.tiers import COMMIT_S_MAX, parse_tier_object
-from storage.model.timestamp import milliseconds
+from storage.model.timestamp import seconds
 from storage.placement.voters import Placement
 from storage.proxy.hidden_containers import purge_bucket
 from storage.proxy.multipart.part_reclaim import PartReclaimer
@@ -61,11 +61,10 @@ class PartSweeper:
         age_s_min: float,
         idle_interval_s: float = 0.0,
     ) -> None:
-        self._world = world
         self._store = store
         self._placement = placement
         self._indexes = indexes
-        self._age_ms_min = int(1000 * age_s_min)
+        self._age_s_min = age_s_min
         self._tier_age_s_min = max(age_s_min, 3 * COMMIT_S_MAX)
         self._gates = {
             number: ScanGate(index, world.clock, self._tier_age_s_min, idle_interval_s)
@@ -155,11 +154,11 @@ class PartSweeper:
             return 0, True  # a crash left its record on a minority, or it was deleted
         query = Query(TIER_OBJECTS_PER_ROUND, self._marker)
         entries = await self._store.list_objects(container, query)
-        until_ms = wall_ms(self._world.clock) - 1000 * self._tier_age_s_min
+        time = self._store.time
         removed = 0
         for name, row in entries:
             self._marker = name
-            if row is not None and milliseconds(row.timestamp) <= until_ms:
+            if row is not None and time.is_older(seconds(row.timestamp), self._tier_age_s_min):
                 with isolate_object(container, name) as attempt:
                     target = parse_tier_object(bucket, container.policy, name)
                     removed += await self._store.tiers.reclaim(account, target)
@@ -167,8 +166,7 @@ class PartSweeper:
         return removed, len(entries) < TIER_OBJECTS_PER_ROUND
 
     def _is_old(self, upload_id: str) -> bool:
-        now_ms = wall_ms(self._world.clock)
-        return initiated_ms(upload_id) + self._age_ms_min <= now_ms
+        return self._store.time.is_older(initiated_ms(upload_id) / 1000, self._age_s_min)
 
     def _next_container(self) -> ContainerRecord | None:
         """Return the next hidden container, or None if this round's share has none.

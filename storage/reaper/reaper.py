@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from functools import partial
 
 from storage.duties.failures import isolate, isolate_object
 from storage.model.account import TABLE, AccountRecord, read_account
@@ -19,6 +20,7 @@ from storage.model.errors import (
 from storage.model.index import Index, IndexFailedError
 from storage.model.listing import Query
 from storage.model.object import ObjectRecord
+from storage.model.row import Row
 from storage.model.seal import DamagedError
 from storage.model.version_rows import VersionQuery
 from storage.proxy.store import Store
@@ -45,19 +47,14 @@ async def reap(store: Store, indexes: Iterable[Index]) -> int:
 
 async def _reap_container(store: Store, account: AccountRecord, container: ContainerRecord) -> int:
     """Remove a page of what a container holds, and the container itself once it is empty."""
-    reaped, started = 0, store.records.context.clock.now()
-
-    def must_be_older(record: ObjectRecord | None, /) -> None:
-        if record is not None and record.created > started:  # the account may exist again
-            raise VersionMissingError(record.name)
-
+    reaped = 0
     rows = await store.list_objects(container, Query(limit=PAGE))
     if not await _is_deleted(store, account):
         return 0
     for row in rows:
         # It may have expired, or not be the null version.
         with isolate_object(container, row.name), suppress(ObjectMissingError, LockedError):
-            await store.delete_object(container, row.name, must_be_older)
+            await store.delete_object(container, row.name, partial(_must_be_listed, row.row))
             reaped += 1
     versions = await store.list_versions(container, VersionQuery(limit=PAGE))
     if not await _is_deleted(store, account):
@@ -68,7 +65,8 @@ async def _reap_container(store: Store, account: AccountRecord, container: Conta
             isolate_object(container, version.name, version.version),
             suppress(VersionMissingError, LockedError),
         ):
-            await store.delete_version(container, version.name, version.version, must_be_older)
+            condition = partial(_must_be_listed, version.row)
+            await store.delete_version(container, version.name, version.version, condition)
             reaped += 1
     with suppress(ContainerMissingError, ContainerNotEmptyError, ContainerMovingError):
         await store.delete_container(
@@ -76,6 +74,12 @@ async def _reap_container(store: Store, account: AccountRecord, container: Conta
         )
         reaped += 1
     return reaped
+
+
+def _must_be_listed(row: Row | None, record: ObjectRecord | None, /) -> None:
+    """Spare an object that was written after it was listed, because the account may exist again."""
+    if record is not None and (row is None or record.created > row.timestamp):
+        raise VersionMissingError(record.name)
 
 
 async def _is_deleted(store: Store, account: AccountRecord) -> bool:

@@ -60,7 +60,7 @@ class ReconstructionDuty:
         self.short = 0
         voters = node.store.records.context.voters
         repairs = Repairs(
-            world,
+            node.store.time,
             node.placement,
             voters,
             age_s_min=2 * settings.request_deadline_s,

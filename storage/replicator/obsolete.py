@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 
-from atoll.world import Clock, wall_ms
+from atoll.cluster_time import ClusterTime
 from storage.device.comparison import Copy
 from storage.model.object import ObjectRecord, State, object_prefix, outranks
 from storage.model.timestamp import DRIFT_MS_MAX, milliseconds
@@ -26,12 +26,12 @@ class ObsoleteRecords:
     """Judges the records of a device that has no vote on them.
 
     Args:
-        clock: physical time.
+        time: by its own slow clock, a node would take an obsolete record for a recent one.
         reclaim_age_s: the age at which tombstones may be reclaimed.
     """
 
-    def __init__(self, clock: Clock, reclaim_age_s: float) -> None:
-        self._clock = clock
+    def __init__(self, time: ClusterTime, reclaim_age_s: float) -> None:
+        self._time = time
         self._age_ms = 1000 * reclaim_age_s - 2 * DRIFT_MS_MAX
 
     async def find(
@@ -73,7 +73,7 @@ class ObsoleteRecords:
         return bool(voters)
 
     def _is_old(self, copy: Copy) -> bool:
-        return milliseconds(copy.record.changed) < wall_ms(self._clock) - self._age_ms
+        return milliseconds(copy.record.changed) < 1000 * self._time.estimate_s() - self._age_ms
 
 
 async def _unknown_to(voter: Replica, policy: int, copies: Sequence[Copy]) -> list[Copy]:

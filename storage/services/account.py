@@ -14,6 +14,7 @@ from collections.abc import (
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager, suppress
 from typing import Final
 
+from atoll.cluster_time import ClusterTime
 from atoll.failures import (
     InvalidError,
     NotFoundError,
@@ -143,6 +144,10 @@ class StoredAccount:
             for name, row in page
             if row is not None
         ]
+
+    async def cluster_time(self) -> ClusterTime:
+        """Return the time on which a deletion may rest."""
+        return (await self._usage_engine()).time
 
     async def usage(self) -> Held | None:
         """Return what the account holds."""

@@ -218,7 +218,6 @@ class Cluster:
         self.faults = faults
         self.internet = Internet(random, DELAYS_S_MAX[random.randrange(len(DELAYS_S_MAX))])
         self._random = random
-        self._passed_ns = 0
         files = make_rings(shape)
         self.machines = [
             Machine(
@@ -340,12 +339,12 @@ class Cluster:
 
     def skew(self, machine: Machine, seconds: float) -> None:
         """Set a machine's clock off by this many seconds."""
-        machine.clock.offset_ns = self._passed_ns + int(seconds * 1e9)
+        machine.clock.offset_ns = int(seconds * 1e9)
 
     def let_pass(self, seconds: float) -> None:
-        """Move physical time forward at once, as if nothing had happened in between."""
-        self._passed_ns += int(seconds * 1e9)
+        """Correct all clocks, and let time pass at once, as if nothing had happened in between."""
         for machine in self.machines:
-            machine.clock.offset_ns = self._passed_ns
+            machine.clock.offset_ns = 0
+            machine.clock.skipped_s += seconds
         if self.standby is not None:
             self.standby.let_pass(seconds)

@@ -429,8 +429,9 @@ class Backups:
 
         try:
             await self._put(sign, b"-")
+            time = await self._account.cluster_time()
             for one in await self._all(theirs):
-                if one.modified_s > signed_s - STALE_S:
+                if not time.is_older(one.modified_s, STALE_S):
                     raise OperatorError(
                         f"another command is {theirs[:-1]} backups, or was killed in the last "
                         f"{STALE_S:g} s; try again later"

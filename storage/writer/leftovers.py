@@ -1,7 +1,8 @@
 """Removes payload files that a crash left behind, and that no record and no fragment names.
 
 A file is removed once its write id is older than any request can be. Only the disk process does
-this, in the same thread that stores records. So no record for the file can appear in between.
+this, in the same thread that stores records. So no record for the file can appear in between. A
+later one is refused, so a wrong clock can fail a write, but cannot lose an acknowledged one.
 """
 
 from __future__ import annotations

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from atoll.cluster_time import ClusterTime
 from atoll.world import World
 from storage.model.path import PathHasher
 from storage.model.timestamp import HybridClock
@@ -22,6 +23,7 @@ class EngineContext:
         placement: the rings.
         voters: the devices.
         settings: limits and deadlines.
+        time: the time on which deletions may rest.
     """
 
     world: World
@@ -30,3 +32,4 @@ class EngineContext:
     placement: Placement
     voters: Voters
     settings: EngineSettings
+    time: ClusterTime

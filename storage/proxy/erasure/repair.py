@@ -15,7 +15,7 @@ from typing import Protocol
 import trio
 
 from atoll.branch import Branch
-from atoll.world import World, wall_ms
+from atoll.cluster_time import ClusterTime
 from storage.model.errors import UnavailableError
 from storage.model.fragments import (
     FRAGMENT_VERSION,
@@ -29,7 +29,7 @@ from storage.model.fragments import (
 from storage.model.mutation import DropFragments, Mutation
 from storage.model.object import TIER, ObjectRecord, describe_payload, object_prefix, outranks
 from storage.model.policies import Policy
-from storage.model.timestamp import milliseconds
+from storage.model.timestamp import milliseconds, seconds
 from storage.placement.epochs import Epochs
 from storage.placement.voters import Placement
 from storage.proxy.agreement.name import Name
@@ -78,7 +78,7 @@ class Repairs:
     """Repairs the fragments of single writes.
 
     Args:
-        world: clock and threads.
+        time: tells the age of a write, even if a clock is wrong.
         placement: the rings.
         voters: the devices.
         age_s_min: a younger write may still be under way.
@@ -93,7 +93,7 @@ class Repairs:
 
     def __init__(
         self,
-        world: World,
+        time: ClusterTime,
         placement: Placement,
         voters: Voters,
         *,
@@ -103,7 +103,7 @@ class Repairs:
         epochs: Epochs | None = None,
     ) -> None:
         self._epochs = epochs or Epochs()
-        self._world = world
+        self._time = time
         self._placement = placement
         self._voters = voters
         self._age_ms_min = 1000 * age_s_min
@@ -357,8 +357,7 @@ class Repairs:
         return Name(policy, name_hash, self._placement.object(policy, name_hash))
 
     def _is_older(self, timestamp: bytes, age_ms: float) -> bool:
-        now_ms = wall_ms(self._world.clock)
-        return now_ms - milliseconds(timestamp) > age_ms
+        return self._time.is_older(seconds(timestamp), age_ms / 1000)
 
 
 def debt_of(fragment: Fragment, device: int) -> FragmentDebt:

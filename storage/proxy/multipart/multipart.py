@@ -397,12 +397,19 @@ class Multipart:
         """
         if known is not None and known.state is UploadState.OPEN:
             return known
+        lease_s, claim, seen_s = 2 * self._settings.completion_s_max, "", trio.current_time()
         while True:
             upload = await self._uploads.find(bucket, key, upload_id)
             if upload is None:
                 raise NoSuchUploadError(upload_id)
-            now_ms = wall_ms(self._world.clock)
-            if upload.state is not UploadState.CLAIMED or upload.lease_ms <= now_ms:
+            if upload.claim != claim:
+                claim, seen_s = upload.claim, trio.current_time()
+            if (
+                upload.state is not UploadState.CLAIMED
+                or not upload.lease_ms
+                or self._engine.time.is_older(upload.lease_ms / 1000 - lease_s, lease_s)
+                or trio.current_time() - seen_s >= lease_s  # so no wrong clock prolongs the wait
+            ):
                 return upload
             await trio.sleep(_POLL_INTERVAL_S)
 

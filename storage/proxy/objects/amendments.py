@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from functools import partial
 
 from atoll.invariant import invariant
 from storage.model.container import ContainerRecord
@@ -12,6 +13,7 @@ from storage.model.errors import (
     VersionMissingError,
 )
 from storage.model.lineage import lineage_after
+from storage.model.lock import forbids
 from storage.model.mutation import AmendObject, Authority, Mutation, Promise
 from storage.model.object import (
     LINEAGE,
@@ -164,6 +166,9 @@ class Amendments:
         self._clock.observe(held.changed)
         timestamp = self._clock.now() if ballot is None else ballot.timestamp
         record = change(held, timestamp)
+        is_bypassed = authority == Authority.BYPASS
+        is_locked = partial(forbids, held.system, record.system, bypass_governance=is_bypassed)
+        self._recorder.require_unlocked(held, is_locked)
         system = {name: value for name, value in record.system.items() if name != LINEAGE}
         if ballot is not None:
             system[LINEAGE] = lineage_after(held, timestamp)

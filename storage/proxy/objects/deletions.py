@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 
 from atoll.world import wall_s
 from storage.model.container import ContainerRecord
@@ -15,6 +16,7 @@ from storage.model.errors import (
 )
 from storage.model.event import has_listeners
 from storage.model.lineage import lineage_after
+from storage.model.lock import protects
 from storage.model.mutation import Authority, ForgetObject, Mutation, PutObject, PutRow
 from storage.model.object import (
     LINEAGE,
@@ -246,6 +248,7 @@ class Deletions:
             VersionMissingError: there is no such version.
         """
         found: list[ObjectRecord] = []
+        is_bypassed = authority == Authority.BYPASS
 
         async def look(ballot: Ballot | None = None) -> tuple[Sight, ObjectRecord]:
             sight = await self._recorder.see(target, version, ballot)
@@ -253,6 +256,8 @@ class Deletions:
             if held is None or not held.is_visible:
                 raise VersionMissingError(target.object_name)
             judge(held)
+            is_locked = partial(protects, held.system, bypass_governance=is_bypassed)
+            self._recorder.require_unlocked(held, is_locked)
             return sight, held
 
         async def attempt(ballot: Ballot | None) -> None:

@@ -7,8 +7,9 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from atoll.cohort import keep_step
+from atoll.world import wall_s
 from storage.model.container import ContainerRecord, Stage
-from storage.model.errors import EtagMismatchError, OutcomeUnknownError
+from storage.model.errors import EtagMismatchError, OutcomeUnknownError, UnavailableError
 from storage.model.object import (
     FRAGMENTS,
     LINEAGE,
@@ -24,7 +25,7 @@ from storage.model.object import (
 )
 from storage.model.row import STORAGE_CLASS
 from storage.model.tiers import TierObject, pointing_to
-from storage.model.timestamp import ZERO, Timestamp
+from storage.model.timestamp import ZERO, Timestamp, seconds
 from storage.proxy.engine import (
     Attributes,
     Body,
@@ -81,6 +82,7 @@ class Puts:
         tiers: TierObjects,
         encryption: StoreEncryption,
     ) -> None:
+        self._context = records.context
         self._encryption = encryption
         self._placement = records.context.placement
         self._tiers = tiers
@@ -208,6 +210,8 @@ class Puts:
         try:
             publish = partial(files.publish, record)
             published = await charge.confirm_after(publish, record.counted_size_bytes)
+            if FRAGMENTS in published.system:
+                self._require_recent(record)
         except BaseException:
             await files.discard()
             raise
@@ -225,6 +229,15 @@ class Puts:
         except Exception:  # not if cancelled: the record may have been sent
             await files.discard()
             raise
+
+    def _require_recent(self, record: ObjectRecord) -> None:
+        """Refuse a write that a keeper may take for abandoned, because the clock was set forward.
+
+        A body takes at most one request deadline, and keepers remove fragments after two.
+        """
+        age_s = wall_s(self._context.world.clock) - seconds(record.payload_id)
+        if age_s > 1.5 * self._context.settings.request_deadline_s:
+            raise UnavailableError(f"{record.name}: the upload stalled, or the clock was set")
 
 
 def _describe(new: NewObject, write_id: Timestamp, intake: Intake) -> ObjectRecord:

@@ -16,7 +16,9 @@ from dataclasses import dataclass
 
 from atoll.world import wall_s
 from storage.model.container import ContainerRecord
+from storage.model.errors import LockedError, UnavailableError
 from storage.model.lineage import lineage_after
+from storage.model.lock import MODE
 from storage.model.mutation import Mutation, PutObject, PutRow
 from storage.model.object import (
     LINEAGE,
@@ -68,6 +70,7 @@ class Recorder:
         key_locks: KeyLocks,
     ) -> None:
         self._world = context.world
+        self._time = context.time
         self._clock = context.clock
         self._registers = registers
         self._writes = writes
@@ -82,9 +85,23 @@ class Recorder:
             and record.container_id == container.id
             and (
                 "x-delete-at" not in record.system
-                or not record.is_expired(wall_s(self._world.clock))
+                or not record.is_expired(min(wall_s(self._world.clock), self._time.estimate_s()))
             )
         )
+
+    def require_unlocked(self, record: ObjectRecord, is_locked: Callable[[float], bool]) -> None:
+        """Refuse to remove or weaken a version unless other nodes confirm that its lock has ended.
+
+        Devices check the lock too, but by the timestamp of the write, which one clock provides.
+
+        Args:
+            is_locked: tells whether the lock forbids the write at a time.
+        """
+        if MODE not in record.system or not is_locked(self._time.confirmed_s()):
+            return
+        if is_locked(wall_s(self._world.clock)):
+            raise LockedError(record.name)
+        raise UnavailableError(f"{record.name}: no other node confirms that its retention is over")
 
     def is_there(self, record: ObjectRecord | None, container: ContainerRecord) -> bool:
         """Tell whether a version can be read or is a delete marker.

@@ -17,6 +17,7 @@ from typing import NamedTuple, TypeVar
 
 import trio
 
+from atoll.cluster_time import ClusterTime
 from atoll.log import get_logger
 from atoll.ticking import rest
 from atoll.together import together
@@ -84,6 +85,7 @@ class Delivery:
         lasting: further routers, which get every event, however long they fail.
         request: registers work with the epoch of the rings. A running errand registers its writes
             itself, so that a ring change does not wait for a slow destination.
+        time: tells the age of an event; by default from this node's clock alone.
     """
 
     def __init__(
@@ -97,14 +99,16 @@ class Delivery:
         backlog_max: int,
         lasting: Sequence[Router] = (),
         request: Callable[[], AbstractContextManager[None]] = nullcontext,
+        time: ClusterTime | None = None,
     ) -> None:
+        self._time = time or ClusterTime(world.clock)
         self._clock = world.clock
         self._replicas = replicas
         self._routers = (*routers, *lasting)
         self._lasting = lasting
         self._request = request
         self._count = count
-        self._age_ms_max = age_s_max * 1000
+        self._age_s_max = age_s_max
         self._backlog_max = backlog_max
         self._after = dict.fromkeys(replicas, 0)
         self._damaged: set[tuple[int, int]] = set()
@@ -235,7 +239,7 @@ class Delivery:
                 if isinstance(routed := routes.pop(key), Exception):
                     raise routed
                 await self._take(first, routed, nursery)
-            if attempt.has_failed and self._age_ms(event) > self._age_ms_max:
+            if attempt.has_failed and self._is_too_old(event):
                 with isolate(item) as attempt:
                     await self._take(first, await self._errands(event, self._lasting), nursery)
                     self._count("events_dropped", 1)
@@ -278,7 +282,7 @@ class Delivery:
             if task is None:
                 with trio.move_on_at(track.wakes_s):
                     await track.has_more.wait()
-            elif self._age_ms(task.event) > self._age_ms_max and await self._evict(track, task):
+            elif self._is_too_old(task.event) and await self._evict(track, task):
                 continue
             else:
                 await self._try(track, task)
@@ -303,6 +307,9 @@ class Delivery:
 
     def _age_ms(self, event: Event) -> float:
         return self._clock.wall_ns() / _NS_PER_MS - milliseconds(event.id)
+
+    def _is_too_old(self, event: Event) -> bool:
+        return self._time.is_older(milliseconds(event.id) / 1000, self._age_s_max)
 
     async def _evict(self, track: _Track, task: Task) -> bool:
         """Defer an errand if it allows that, or give it up; return false if it has to stay."""

@@ -127,7 +127,8 @@ class Lifecycle:
         ) as buckets:
             async for bucket in buckets:
                 start = progress.key if bucket.name == progress.bucket else ""
-                calendar = Calendar(wall_s(self._clock), self._day_s)
+                now_s = min(wall_s(self._clock), self._engine.time.confirmed_s())
+                calendar = Calendar(now_s, self._day_s)
                 stopped = None
                 with isolate(f"bucket {bucket.name}"):
                     stopped = await self._walk(bucket, start, calendar, report, must_stop)

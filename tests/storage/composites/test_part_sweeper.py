@@ -30,7 +30,7 @@ async def env(request: pytest.FixtureRequest) -> AsyncIterator[Env]:
 
 
 def later(env: Env, seconds: float) -> None:
-    env.memory.world.clock.offset_ns += int(seconds * 1e9)
+    env.memory.world.clock.skipped_s += seconds
 
 
 async def settle(env: Env) -> None:

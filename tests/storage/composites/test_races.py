@@ -248,7 +248,7 @@ async def test_a_completion_whose_lease_ran_out_takes_its_object_back(env: Env) 
     upload, done = await fill(env)
 
     async def abort() -> None:
-        env.memory.world.clock.offset_ns += 10**12
+        env.memory.world.clock.skipped_s += 1000
         await env.multipart.abort(env.bucket, "k", upload.id)
 
     other = around(env, "put_composite", before=abort)
@@ -262,7 +262,7 @@ async def test_two_completions_of_one_upload_keep_what_either_names(env: Env) ->
     upload, done = await fill(env)
 
     async def complete() -> None:
-        env.memory.world.clock.offset_ns += 10**12
+        env.memory.world.clock.skipped_s += 1000
         await env.complete(upload, done)
 
     other = around(env, "put_composite", before=complete)

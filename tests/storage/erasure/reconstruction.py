@@ -31,7 +31,7 @@ class Keeper:
         self.purse = Purse()
         self.epochs = Epochs()
         self.repairs = Repairs(
-            memory.world, placement or memory.placement, memory.voters,
+            memory.store.time, placement or memory.placement, memory.voters,
             age_s_min=AGE_S, deadline_s=DEADLINE_S, pace=self.purse, epochs=self.epochs,
         )  # fmt: skip
         replicas = {number: device.replica for number, device in memory.devices.items()}

@@ -42,7 +42,7 @@ def bring_back(store: Coded) -> None:
 def later(store: Coded, seconds: float) -> None:
     clock = store.memory.world.clock
     assert isinstance(clock, SimulatedClock)
-    clock.offset_ns += int(seconds * 1e9)
+    clock.skipped_s += seconds
 
 
 async def debts(store: Coded) -> int:

@@ -181,11 +181,12 @@ def test_a_newcomer_that_dies_during_a_repair_soon_loses_its_vote():
     play(Shape(6, 1, 5, 1), story)
 
 
-def test_a_returning_device_is_taken_back_without_its_deleted_objects():
+@pytest.mark.parametrize("slow_s", [0, 2 * RECLAIM_AGE_S])
+def test_a_returning_device_is_taken_back_without_its_deleted_objects(slow_s):
     async def delete(store):
         container = await store.container("a", "c0")
         for name in NAMES[2:]:
-            await store.delete_object(container, name)
+            await store.delete_object(container, name, is_exact=False)  # leaves no promise
 
     async def story(scene):
         await trio.sleep(3)
@@ -196,7 +197,10 @@ def test_a_returning_device_is_taken_back_without_its_deleted_objects():
         await scene.call(delete)
         scene.cluster.let_pass(2 * RECLAIM_AGE_S)
         await trio.sleep(10)
+        scene.cluster.skew(scene.cluster.machines[1], -slow_s)
         scene.isolate(1, is_up=True)
+        await trio.sleep(10)
+        scene.cluster.let_pass(0)
         await scene.until_out()
         await trio.sleep(10)
         await scene.check(NAMES[:2])

@@ -1,6 +1,7 @@
 """What an import keeps, how it catches up, and what it does with a faulty source."""
 
 import json
+from contextlib import nullcontext
 from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any
@@ -12,11 +13,16 @@ from trio.testing import MockClock
 from atoll.errors import OperatorError
 from storage.importer import copier
 from storage.importer.catalog import Import, ImportState, decode, encode
-from storage.importer.source import SourceAddress
+from storage.importer.source import SourceAddress, SourceError
+from storage.importer.version_copy import Upload, VersionCopy
 from storage.model.listing import Query
 from storage.model.reserved import parts_of
+from storage.proxy.engine import BytesBody
+from storage.proxy.manifest import Manifest
+from tests.storage.erasure.erasure_env import PLAIN
 from tests.storage.importer.migration import BUCKET, SOURCE_SECRET, Migration, foreign, migration
 from tests.storage.s3.s3_harness import Answer, ApiError
+from tests.storage.wrong_clocks import DAY_S, jump
 
 PARTS = [b"a" * 1500, b"b" * 1000, b"c"]
 UNTIL = datetime(2100, 1, 1, tzinfo=UTC)
@@ -444,3 +450,23 @@ def test_format_1_of_an_import() -> None:
     source = SourceAddress(kind="s3", url="http://h", user="u")
     job = Import(name="n", source=source, sealed_secret="s", account="AUTH_a")
     assert (encode(job), decode(stored)) == (stored, job)
+
+
+async def test_parts_that_look_abandoned_after_a_jump_of_the_clock_are_not_used(autojump_clock):
+    async with migration() as both:
+        await both.create()
+        await both.old.put("o", b"data")
+        await both.run()
+        store = both.target.memory.store
+        record = await store.object(await store.container("AUTH_test", BUCKET), "o")
+
+        async def copy_parts(upload_id):
+            segment = await target.put_part(
+                upload_id, 1, Upload(PLAIN, BytesBody(b"data"), 4, None)
+            )
+            jump(store.world.clock, 2 * DAY_S)
+            return Manifest([segment])
+
+        target = VersionCopy(store, nullcontext, record, record.changed)
+        with pytest.raises(SourceError, match="took longer"):
+            await target.put_in_parts(PLAIN, copy_parts)

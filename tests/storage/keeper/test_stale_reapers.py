@@ -6,10 +6,14 @@ from functools import partial
 import pytest
 import trio
 
+from atoll.world.simulated import SimulatedClock
 from storage.model.errors import OutcomeUnknownError, UnavailableError
 from storage.model.reserved import uploads_of
+from storage.model.timestamp import HybridClock, process_id
 from storage.proxy.engine import Versioning
 from storage.proxy.multipart.errors import NoSuchUploadError
+from storage.proxy.settings import EngineSettings
+from storage.proxy.store import Store
 from storage.reaper.parts import PartSweeper
 from storage.reaper.reaper import reap
 from tests.storage.composites.multipart_env import BUCKET, multipart_env
@@ -17,6 +21,7 @@ from tests.storage.memory_store import memory_store
 from tests.storage.pauses import paused
 from tests.storage.proxy.moving_env import ACCOUNT, CONTAINER, Moving
 from tests.storage.proxy.test_transitions import COLD, POLICIES, sweep
+from tests.storage.wrong_clocks import DAY_S, jump
 
 
 @pytest.fixture
@@ -96,4 +101,61 @@ async def test_an_abort_spares_the_parts_of_an_object_that_is_not_listed_yet(
             await env.complete(upload, parts, versioned=versioned)
         with suppress(NoSuchUploadError):
             await env.multipart.abort(env.bucket, "o", upload.id)
+        assert await env.get("o") == b"data"
+
+
+async def test_a_reaper_with_a_fast_clock_spares_what_a_new_account_stores(autojump_clock, env):
+    await env.put("o", b"old")
+    await env.store.delete_account(ACCOUNT)
+    await trio.sleep(1)
+    memory, fast = env.memory, SimulatedClock()
+    jump(fast, DAY_S)
+    clock = HybridClock(fast, process_id(1, 0, 0))
+    store = Store(
+        memory.world, clock, memory.hasher, memory.placement, memory.voters, EngineSettings()
+    )
+    async with paused(partial(reap, store, [memory.devices[0].index]), store, "delete_object"):
+        await create_again(env)
+        jump(memory.world.clock, DAY_S)  # so that the devices accept its tombstone
+    assert await env.get("o") == b"new"
+
+
+async def test_a_jump_of_the_clock_spares_the_tier_object_of_a_running_transition(
+    autojump_clock, env
+):
+    record, memory = await env.put("o", b"data"), env.memory
+    move = partial(env.store.transitions.move, await env.container(), record, "GLACIER", COLD)
+    indexes = {number: device.index for number, device in memory.devices.items()}
+    sweeper = PartSweeper(memory.world, env.store, memory.placement, indexes, 0)
+    async with paused(move, env.store._amendments, "rewrite"):
+        jump(memory.world.clock, DAY_S)
+        for _ in range(8):
+            await sweeper.run_once()
+    assert await env.get("o") == b"data"
+
+
+async def test_a_jump_of_the_clock_spares_parts_that_have_no_upload_yet(autojump_clock):
+    """An import stores its parts that way."""
+    async with multipart_env() as env:
+        upload, memory = await env.begin("o"), env.memory
+        await env.part(upload, 1, b"data")
+        await env.store.delete_object(
+            await env.store.container(ACCOUNT, uploads_of(BUCKET)), upload.name
+        )
+        indexes = {number: device.index for number, device in memory.devices.items()}
+        sweeper = PartSweeper(memory.world, env.store, env.placement, indexes, 7200)
+        jump(memory.world.clock, DAY_S)
+        assert sum([await sweeper.run_once() for _ in range(20)]) == 0
+        await trio.sleep(7201)
+        assert sum([await sweeper.run_once() for _ in range(20)]) == 1
+
+
+async def test_an_abort_waits_for_a_running_completion_after_a_jump_of_the_clock(autojump_clock):
+    async with multipart_env() as env:
+        upload = await env.begin("o")
+        parts = [await env.part(upload, 1, b"data")]
+        async with paused(partial(env.complete, upload, parts), env.store, "put_composite"):
+            jump(env.memory.world.clock, DAY_S)
+            with trio.move_on_after(5):
+                await env.multipart.abort(env.bucket, "o", upload.id)
         assert await env.get("o") == b"data"

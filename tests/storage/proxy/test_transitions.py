@@ -54,7 +54,7 @@ async def tier_names(store, container):
 
 async def sweep(memory):
     """Let the grace periods pass, and do the keeper's cleanup."""
-    memory.world.clock.offset_ns += 1000 * 10**9
+    memory.world.clock.skipped_s += 1000
     await settle_due(memory.world, memory.store, [one.replica for one in memory.devices.values()])
     indexes = {number: one.index for number, one in memory.devices.items()}
     sweeper = PartSweeper(memory.world, memory.store, memory.placement, indexes, 0)

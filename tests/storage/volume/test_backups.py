@@ -26,6 +26,7 @@ from storage.volume.nbd.server import serve
 from storage.volume.volumes import LEAF_BYTES
 from tests.storage.memory_store import memory_store
 from tests.storage.volume.volume_rig import SIZE_BYTES, A, B, C, Node, nodes
+from tests.storage.wrong_clocks import DAY_S, jump
 
 CHUNK_BYTES = 8 * 4096
 
@@ -294,3 +295,12 @@ async def test_a_partial_restore_lists_what_it_left_out(monkeypatch: pytest.Monk
         for name in ("old", "twin"):
             await backups.remove(name)
         assert await backups._all("") == []
+
+
+async def test_a_fast_clock_does_not_take_a_running_backup_for_dead(autojump_clock, monkeypatch):
+    async with backing_up(monkeypatch) as (node, backups):
+        await backups._put("making/running", b"-")
+        for clock in {node.world.clock, (await backups._account._engine()).world.clock}:
+            jump(clock, DAY_S)
+        with pytest.raises(OperatorError, match="another command is making"):
+            await backups.remove("b")

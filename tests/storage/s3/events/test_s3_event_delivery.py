@@ -25,6 +25,7 @@ from tests.storage.s3.events.events_steps import (
     rule,
 )
 from tests.storage.s3.s3_harness import S3, Client, s3_api
+from tests.storage.wrong_clocks import DAY_S, jump
 
 
 @pytest.fixture
@@ -352,3 +353,13 @@ async def test_a_transition_is_reported(
     async with keeper(s3):
         await trio.sleep(1)
     assert hook.told == [("LifecycleTransition", "a")]
+
+
+async def test_a_jump_of_the_clock_drops_no_event(s3, tester, autojump_clock):
+    await listen(tester, rule(OTHER))
+    await tester.call("PutObject", Bucket="photos", Key="a", Body=b"")
+    async with keeper(s3, Counter(), interval_s=1.0):
+        await trio.sleep(1)
+        jump(s3.memory.world.clock, DAY_S)
+        await trio.sleep(60)
+    assert left_events(s3) == 1

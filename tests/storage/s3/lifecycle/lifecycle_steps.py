@@ -20,7 +20,7 @@ def worker_of(s3: S3) -> Lifecycle:
 
 
 def pass_days(s3: S3, days: float) -> None:
-    s3.memory.world.clock.offset_ns += int(days * DAY_S * 10**9)  # type: ignore[attr-defined]
+    s3.memory.world.clock.skipped_s += days * DAY_S  # type: ignore[attr-defined]
 
 
 def rule(**fields: Any) -> dict[str, Any]:

@@ -16,6 +16,7 @@ from tests.storage.s3.lifecycle.lifecycle_steps import (
     worker_of,
 )
 from tests.storage.s3.s3_harness import S3, Client
+from tests.storage.wrong_clocks import DAY_S, add_peer, jump
 
 
 @pytest.fixture
@@ -187,3 +188,13 @@ async def test_clients_are_told_when_an_object_expires(tester: Client) -> None:
     assert "rule%201" in found["Expiration"]
     found = await tester.call("PutObject", Bucket=BUCKET, Key="other")
     assert "Expiration" not in found
+
+
+async def test_one_fast_clock_expires_nothing(s3: S3, tester: Client, worker: Lifecycle) -> None:
+    await make_bucket(tester, "a")
+    await tester.call("CreateMultipartUpload", Bucket=BUCKET, Key="b")
+    abort = {"DaysAfterInitiation": 1}
+    await set_rules(tester, rule(Expiration={"Days": 1}, AbortIncompleteMultipartUpload=abort))
+    add_peer(s3.memory.store.time, s3.memory.world.clock)
+    jump(s3.memory.world.clock, 5 * DAY_S)
+    assert (await worker.run_once()) == LifecycleReport(versions=1, is_complete=True)
