@@ -20,6 +20,7 @@ from atoll.cluster_secret import (
     versions_of,
 )
 from atoll.features import Announcement
+from atoll.object_store import confirmed_time_s
 from atoll.sealer import Sealer
 from atoll.sql.runner import TransactionRunner
 from atoll.sql.transaction import SYSTEM, Caller
@@ -123,6 +124,10 @@ class Compute(TransactionRunner[Transaction]):
     def now_s(self) -> int:
         """Return the time, in seconds since 1970."""
         return self.now_ms() // 1000
+
+    async def confirmed_ms(self) -> int:
+        """Return the time on which a deletion may rest; see `confirmed_time_s`."""
+        return int(1000 * await confirmed_time_s(self._context.store, self._context.world.clock))
 
     async def quotas(self, project_id: str) -> Mapping[str, int]:
         """Return a project's quota limits, including the defaults."""

@@ -17,7 +17,7 @@ from atoll.errors import RefusedError
 from atoll.failures import Failure, InvalidError, NotFoundError, TooManyError
 from atoll.gil import yielding
 from atoll.log import get_logger
-from atoll.object_store import Transfer
+from atoll.object_store import Transfer, confirmed_time_s
 from atoll.reconciler import Report
 from atoll.sql import DatabaseError
 from atoll.sql.runner import TransactionRunner
@@ -235,22 +235,23 @@ class Metering(TransactionRunner[Transaction]):
     async def clean(self) -> Report:
         """Delete data whose retention time has passed, in short transactions."""
         after, dropped = "", 0
+        now_s = int(await confirmed_time_s(self._context.store, self._context.world.clock))
+        oldest_ms = 1000 * now_s - self.settings.keep_days * DAY_MS
 
         def drop_periods(tx: Transaction, policy: str) -> str:
             if policy == samples.POLICY and "instance" not in self.sources:
                 return ""
             kept = policies.retention(policies.get(tx, policy))
-            now_s = tx.moment.wall_ms // 1000
             return rollups.drop_old(tx.connection, policy, kept, now_s, after)
 
         def drop_resources(tx: Transaction) -> int:
-            return counters.drop_over(tx, self._oldest_ms(tx))
+            return counters.drop_over(tx, oldest_ms)
 
         def drop_batches(tx: Transaction) -> int:
-            return ledger.drop_old(tx.connection, self._oldest_ms(tx))
+            return ledger.drop_old(tx.connection, oldest_ms)
 
         def drop_history(tx: Transaction) -> int:
-            return alarms.drop_old_history(tx, self._oldest_ms(tx))
+            return alarms.drop_old_history(tx, oldest_ms)
 
         for policy in (policies.USAGE, samples.POLICY):
             while after := await self.write(SYSTEM, drop_periods, policy):
@@ -352,10 +353,6 @@ class Metering(TransactionRunner[Transaction]):
         if usages and not missed:
             await self.write(SYSTEM, polling.record_poll, kind)
         return missed
-
-    def _oldest_ms(self, tx: Transaction) -> int:
-        """Return the time before which readings and deleted resources expire."""
-        return tx.moment.wall_ms - self.settings.keep_days * DAY_MS
 
     def _counter(self, tx: Transaction) -> Counter:
         units = {name: meter.unit for name, meter in self._meters.items()}

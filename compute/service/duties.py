@@ -61,9 +61,10 @@ async def take_census(compute: Compute) -> Report:
 
 async def reclaim(compute: Compute) -> Report:
     """Delete soft-deleted servers whose time is up, and purge the rows of long-deleted ones."""
+    delay_ms = compute.settings.reclaim_after_s * 1000
+    before_ms = await compute.confirmed_ms() - delay_ms if delay_ms else compute.now_ms()
 
     def run(tx: Transaction) -> Report:
-        before_ms = tx.now_ms - compute.settings.reclaim_after_s * 1000
         waiting = select(SERVERS.c.id).filter_by(vm_state=states.SOFT_DELETED, task_state="")
         due = tx.column(waiting.where(SERVERS.c.acted_ms <= before_ms))
         for server_id in due:

@@ -110,6 +110,7 @@ class Images(TransactionRunner[Transaction]):
         self.settings = context.config[ImageSettings]
         self.data = Data(
             runner=self,
+            store=context.store,
             account=context.store.service(SERVICE),
             jobs=Jobs(Site(context.config, context.data, world, context.store)),
             world=world,

@@ -24,14 +24,14 @@ from atoll.fairness.limiter import urgently
 from atoll.jobs.client import Jobs
 from atoll.jobs.job import JobData
 from atoll.log import get_logger
-from atoll.object_store import PARTS_MAX, Account
+from atoll.object_store import PARTS_MAX, Account, ObjectStore, confirmed_time_s
 from atoll.quotas import Limits
 from atoll.reconciler import Report
 from atoll.sql import DatabaseError
 from atoll.sql.runner import TransactionRunner
 from atoll.sql.transaction import SYSTEM, Caller
 from atoll.together import together
-from atoll.world import World, wall_s
+from atoll.world import World
 from image.jobs.bundle import Bundle
 from image.jobs.ingest import check_size
 from image.model import ImageRow, LocationRow
@@ -65,6 +65,7 @@ class Data:
     """
 
     runner: TransactionRunner[Transaction]
+    store: ObjectStore
     account: Account
     jobs: Jobs
     world: World
@@ -284,9 +285,10 @@ class Data:
 
     async def clean(self) -> Report:
         """Abandon the uploads of dead processes and expired staged data, and delete garbage."""
-        lost = await self.runner.write(SYSTEM, uploads.expire, self.settings.staged_keep_s)
+        now_s = await confirmed_time_s(self.store, self.world.clock)
+        lost = await self.runner.write(SYSTEM, uploads.expire, now_s, self.settings.staged_keep_s)
         waiting = await self.remove()
         for piece in await self.account.list(RELAYED) if self.settings.stores else ():
-            if piece.modified_s < wall_s(self.world.clock) - RELAYED_KEEP_S:  # its host died
+            if piece.modified_s < now_s - RELAYED_KEEP_S:  # its host died
                 await self.account.delete(RELAYED, piece.name)
         return {"uploads_given_up": lost, "removals_waiting": waiting}

@@ -15,7 +15,7 @@ from atoll.failures import ConflictError, ForbiddenError, InvalidError, NotFound
 from atoll.json_types import Json
 from atoll.quotas import Limits
 from atoll.sql import notify
-from atoll.times import earlier
+from atoll.times import format_time
 from atoll.usage import tell_usage
 from image import model
 from image.model import ImageRow, LocationRow
@@ -138,11 +138,11 @@ def abandon(tx: Transaction, location: LocationRow) -> None:
         images.put(tx, image["id"], status=QUEUED, data=None, updated_at=tx.now())
 
 
-def expire(tx: Transaction, staged_keep_s: float) -> int:
+def expire(tx: Transaction, now_s: float, staged_keep_s: float) -> int:
     """Abandon the locations of dead writers and expired staged data; return their number."""
-    lease_start = earlier(tx.now(), LEASE_S)
+    lease_start = format_time(now_s - LEASE_S)
     expired = locations.untouched(tx, lease_start, State.WRITING, State.CANCELLED)
-    old = locations.untouched(tx, earlier(tx.now(), staged_keep_s), State.PARTS, State.STAGED)
+    old = locations.untouched(tx, format_time(now_s - staged_keep_s), State.PARTS, State.STAGED)
     expired += [one for one in old if images.row(tx, one["image_id"])["status"] == UPLOADING]
     for location in expired:
         abandon(tx, location)

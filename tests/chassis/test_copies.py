@@ -9,6 +9,7 @@ from threading import Event, Thread
 import pytest
 import trio
 
+from atoll.cluster_time import ClusterTime
 from atoll.control.backups.duty import BackupDuty
 from atoll.control.backups.repository import COPIES, PIECE_SIZE_BYTES, PIECES, Repository
 from atoll.control.backups.retention import DAY_S, HOUR_S, superfluous
@@ -27,6 +28,10 @@ class MemoryAccount:
 
     def __init__(self) -> None:
         self.objects: dict[tuple[str, str], bytes] = {}
+        self.time = ClusterTime(real_world().clock)
+
+    async def cluster_time(self) -> ClusterTime:
+        return self.time
 
     @asynccontextmanager
     async def read(self, container: str, name: str) -> AsyncIterator[OpenObject]:
@@ -208,3 +213,12 @@ def test_copies_are_thinned_out_by_age() -> None:
     assert 23 <= sum(HOUR_S < age_s <= DAY_S for age_s in ages_s) <= 25
     assert 29 <= sum(age_s > DAY_S for age_s in ages_s) <= 31
     assert superfluous([5], 10**9, 1) == set(), "the newest stays, however old it is"
+
+
+async def test_one_fast_clock_deletes_no_copy(tmp_path: Path) -> None:
+    (file,) = make_files(tmp_path / "sql", "a.sqlite")
+    account, world = MemoryAccount(), real_world()
+    repository = Repository(account, SECRET, world)
+    old = await repository.put(file.parent, 1, 30)
+    await repository.put(file.parent, 1, 30, old.time_ms + 40 * DAY_S * 1000)
+    assert old.name in await repository.names()

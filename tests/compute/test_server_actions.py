@@ -6,6 +6,8 @@ from pathlib import Path
 import pytest
 import trio
 
+from atoll.sql.transaction import SYSTEM
+from compute import model
 from tests.compute.nova import PATIENCE_S, Nova, nova
 
 
@@ -97,3 +99,22 @@ async def test_nothing_happens_to_a_locked_server(cloud: Nova) -> None:
     await alice.becomes(server_id, "SHUTOFF")
     await cloud.admin.act(server_id, "unlock")
     await alice.do("DELETE", where, status=204)
+
+
+async def test_the_rotation_keeps_the_latest_backup_if_the_clock_went_back(cloud, monkeypatch):
+    server_id, now_ms = await new_server(cloud), cloud.compute.now_ms
+
+    def backups():
+        return [
+            image.name for image in cloud.shelf.images.values() if "backup_ms" in image.properties
+        ]
+
+    for name, ahead_ms in (("first", 5000), ("second", 0)):
+        monkeypatch.setattr(cloud.compute, "now_ms", lambda ms=ahead_ms: now_ms() + ms)
+        await cloud.alice.act(
+            server_id, "createBackup", {"name": name, "backup_type": "daily", "rotation": 1}
+        )
+        with trio.fail_after(PATIENCE_S):
+            while await cloud.compute.read(SYSTEM, lambda tx: tx.count(model.sagas)):
+                await trio.sleep(0.01)
+    assert backups() == ["second"]

@@ -22,6 +22,7 @@ from compute.service.sagas import base, live_migration, rescue, resize, shelve
 from compute.service.sagas import evacuate as evacuate_saga
 from tests.compute.nova import PATIENCE_S, Nova, no_tap, nova
 from tests.compute.simulated_driver import SimulatedDriver
+from tests.storage.wrong_clocks import add_peer_to_cloud
 
 pytestmark = pytest.mark.slow
 LIVE = ("os-migrateLive", {})
@@ -387,12 +388,18 @@ async def test_an_evacuation_that_gave_up_is_tried_again(
     await server.is_only_on("b")
 
 
-async def test_a_deleted_server_can_be_restored_for_a_time(tmp_path: Path) -> None:
+async def test_a_deleted_server_can_be_restored_for_a_time(tmp_path: Path, monkeypatch) -> None:
     async with nova(tmp_path, {"compute.reclaim_after_s": 3600}) as cloud:
         server = await new_server(cloud)
         await cloud.alice.do("DELETE", f"servers/{server.id}", status=204)
         assert await cloud.alice.get("servers") == []
         assert (await duties.reclaim(cloud.compute))["reclaimed"] == 0
+        context = cloud.compute._context
+        with monkeypatch.context() as patch:  # one of two clocks is fast
+            add_peer_to_cloud(context.store, context.world.clock, patch)
+            later_ns = context.world.clock.wall_ns() + 7200 * 10**9
+            patch.setattr(cloud.compute, "now_ms", lambda: later_ns // 10**6)
+            assert (await duties.reclaim(cloud.compute))["reclaimed"] == 0
         await server.do("restore")
         await server.is_only_on("a")
         await cloud.alice.do("DELETE", f"servers/{server.id}", status=204)

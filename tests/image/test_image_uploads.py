@@ -18,6 +18,7 @@ from image.service.images import SAVING
 from tests.identity.identity_cloud import IdentityCloud, Person
 from tests.image.disk_images import DISK, converted, ova
 from tests.image.image_calls import BINARY, DATA, bring, create, nothing_is_left, upload
+from tests.storage.wrong_clocks import add_peer_to_cloud
 
 DIRECT = {"name": "glance-direct"}
 PART = 5 * 2**20
@@ -197,3 +198,14 @@ async def test_quotas(cloud: IdentityCloud, guest: Person) -> None:
     assert used == {f"image_{name}": {"limit": n, "usage": n} for name, n in limits.items()}
     await guest.do("DELETE", first["self"])
     assert await bring(guest, second, DIRECT) == ""
+
+
+async def test_one_fast_clock_keeps_uploaded_parts(cloud, guest, monkeypatch):
+    image, data = await create(guest), cloud.apps["image"].state.data
+    await guest.do("POST", f"{image['self']}/parts", {"size": len(DATA)}, 200)
+    assert (await upload(guest, image, DATA, "parts/1")).status == 204
+    add_peer_to_cloud(data.store, cloud.clock, monkeypatch)
+    cloud.clock.ahead_s = 8 * 86_400
+    await data.clean()
+    cloud.clock.ahead_s = 0
+    assert (await guest.get(image["self"]))["status"] == "uploading"

@@ -19,12 +19,13 @@ from metering import model
 from metering.api.alarms import AlarmBody
 from metering.measures.budget import Budget
 from metering.measures.expressions import Grid, evaluate, parse, references_of
-from metering.service import alarms, rollups
+from metering.service import alarms, policies, rollups
 from metering.service import search as searching
 from metering.service.alarm_rules import check_rule
 from metering.service.alarm_targets import Targets
 from tests.fuzzing import fuzz
 from tests.metering.ledger_in_memory import Ledger, Machine
+from tests.storage.wrong_clocks import add_peer_to_cloud
 
 pytestmark = pytest.mark.slow
 
@@ -278,3 +279,13 @@ def test_fuzzed_alarm_rules():
     rule |= {"aggregation_method": "mean", "granularity": 60}
     sample = json.dumps({"or": [{"and": [rule]}, rule]})
     fuzz(lambda text: check_rule("composite", parse_json(text)), [sample])
+
+
+async def test_one_fast_clock_expires_no_measures(cloud, admin, monkeypatch):
+    state = cloud.apps["metering"].state
+    _, path = await new_metric(admin, [(NOW_S, 1)], policies.USAGE)
+    add_peer_to_cloud(state._context.store, cloud.clock, monkeypatch)
+    cloud.clock.ahead_s = 20 * 365 * 86_400
+    await state.clean()
+    cloud.clock.ahead_s = 0
+    assert await admin.get(path)

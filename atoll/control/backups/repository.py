@@ -150,7 +150,8 @@ class Repository:
             confirm: returns only if no other process has started to store copies.
         """
         names = await self.names()
-        old = superfluous((time_of(name) // 1000 for name in names), newest.time_ms // 1000, days)
+        now_s = min(newest.time_ms // 1000, int((await self._account.cluster_time()).confirmed_s()))
+        old = superfluous((time_of(name) // 1000 for name in names), now_s, days)
         kept = {name for name in names if time_of(name) // 1000 not in old} | {newest.name}
         if kept.issuperset(names):
             return

@@ -7,6 +7,7 @@ has no data; it refers to a snapshot of each of the server's volumes.
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
@@ -17,7 +18,7 @@ from atoll.failures import ConflictError, Failure, InvalidError, NotFoundError
 from atoll.json_types import Json
 from atoll.saga import Facts, Step
 from atoll.sql.transaction import SYSTEM, Caller
-from compute.clients.volumes import NewImage, Source
+from compute.clients.volumes import Image, NewImage, Source
 from compute.errors import StateError
 from compute.facade import Compute
 from compute.model.rows import DiskRow, ServerRow
@@ -118,14 +119,23 @@ async def start_backup(
     rotation: int,
 ) -> str:
     """Start a backup of a server. Afterwards only the newest `rotation` of this kind are kept."""
-    _, disks = await compute.read(caller, find_with_disks, server_id, BACKUP.name)
+    server, disks = await compute.read(caller, find_with_disks, server_id, BACKUP.name)
     if not disks[0]["is_hidden"]:
         raise InvalidError("Backup is not supported for volume-backed instances.")
     series = {"image_type": "backup", "backup_type": kind, "instance_uuid": server_id}
-    all_properties = {**properties, **series, "backup_ms": str(compute.now_ms())}
+    # The rotation deletes by this time, so it must increase even if the clock went back.
+    earlier = await compute.clients.images.find(server["project_id"], series)
+    backup_ms = max([compute.now_ms(), *(_backup_ms(image) + 1 for image in earlier)])
+    all_properties = {**properties, **series, "backup_ms": str(backup_ms)}
     return await start_with_image(
         compute, caller, BACKUP, server_id, name, all_properties, series=series, rotation=rotation
     )
+
+
+def _backup_ms(image: Image) -> int:
+    """Return when a backup was started; 0 if its owner has changed or removed that property."""
+    text = str(image.properties.get("backup_ms", ""))
+    return int(text) if re.fullmatch("[0-9]{1,18}", text) else 0
 
 
 async def start_with_image(
@@ -232,7 +242,7 @@ async def _rotate(job: Job, facts: Facts) -> None:
     if status != "active":
         raise ConflictError(f"Backup {facts['image_id']} is {status}, so older backups were kept.")
     backups = await images.find(project_id, facts["series"])
-    newest = sorted(backups, key=lambda one: str(one.properties.get("backup_ms", "")), reverse=True)
+    newest = sorted(backups, key=_backup_ms, reverse=True)
     for image in newest[facts["rotation"] :]:
         await images.delete(project_id, image.id)
 
