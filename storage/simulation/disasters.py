@@ -279,5 +279,8 @@ class Disasters:
         if is_survived and self._faults.happens("a clock is an hour off", 0.5):
             machine = self._cluster.machine_of(self._unlucky)
             self._cluster.skew(machine, HOUR_S if self._random.random() < 0.5 else -HOUR_S)
+            keeper = machine.processes.get(f"keeper-{machine.number}")
+            if keeper is not None and self._random.random() < 0.5:
+                keeper.die()  # the next one starts with the wrong time, and sweeps at once
             await self._sleep(HOUR_OFF_S_MAX)
             self._cluster.skew(machine, 0)

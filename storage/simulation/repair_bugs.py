@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
+from atoll.world import wall_ms
 from ring import Device
 from storage.model.mutation import DropFragments
+from storage.model.timestamp import milliseconds
 from storage.placement.out_marks import unmark
 from storage.simulation.patches import Real
 
@@ -13,6 +15,11 @@ from storage.simulation.patches import Real
 def deem_young(_real: Real, *_arguments: Any) -> bool:
     """Treat every record as too young to be obsolete."""
     return False
+
+
+def trust_clock(_real: Real, repairs: Any, timestamp: bytes, age_ms: float) -> bool:
+    """Tell the age of a write by this node's wall clock."""
+    return wall_ms(repairs._time._clock) - milliseconds(timestamp) > age_ms
 
 
 def forget_weight(real: Real, device: Device) -> Device:
