@@ -29,6 +29,7 @@ from storage.s3.attributes.etags import s3_etag
 from storage.s3.attributes.new import STANDARD
 from storage.s3.attributes.versions import parse_version_id
 from storage.s3.errors import S3Error
+from storage.s3.listed_metadata import describe_page, wants_metadata
 from storage.s3.listed_references import ListedReferences
 from storage.s3.objects.references import S3Access
 from storage.s3.parameters import KEYS_MAX
@@ -63,6 +64,7 @@ class Page(NamedTuple):
         keys_max: the maximum number of keys and common prefixes.
         is_encoded: whether names are percent-encoded in the response.
         shows_restore: whether archived objects have a restore status.
+        shows_metadata: whether objects have their tags and metadata, as at MinIO.
     """
 
     prefix: str
@@ -70,6 +72,7 @@ class Page(NamedTuple):
     keys_max: int
     is_encoded: bool
     shows_restore: bool
+    shows_metadata: bool
 
     def show(self, name: str) -> str:
         """Return a name as in the response, but before XML escaping."""
@@ -121,6 +124,7 @@ def read_page(request: Request) -> Page:
         parameters.integer("max-keys", KEYS_MAX, 0, KEYS_MAX),
         encoding == "url",
         b"RestoreStatus" in request.headers.get(b"x-amz-optional-object-attributes", b""),
+        wants_metadata(request),
     )
 
 
@@ -141,11 +145,13 @@ class Listings:
         page = read_page(request)
         marker = request.parameters.text("marker")
         entries, more = await self._list(request, page, marker)
-        next_marker = page.show(entries[-1].name) if more and page.delimiter else None
+        needs_marker = more and (page.delimiter or page.shows_metadata)
+        next_marker = page.show(entries[-1].name) if needs_marker else None
+        entries, details = await describe_page(self._services, request, entries)
         owner = owner_content(request.existing.account)
         begin = (("Marker", page.show(marker)), ("NextMarker", next_marker))
         head = page.head(request.bucket, begin, more=more)
-        return _answer("ListBucketResult", head, _write(entries, page, owner))
+        return _answer("ListBucketResult", head, _write(entries, details, page, owner))
 
     async def list_objects_v2(self, request: Request) -> Response:
         """ListObjectsV2, whose pages begin with a token."""
@@ -154,16 +160,18 @@ class Listings:
         token, start_after = parameters.get("continuation-token"), parameters.get("start-after")
         marker = _read_token(token) if token else start_after or ""
         entries, more = await self._list(request, page, marker)
+        next_token = _write_token(entries[-1].name) if more else None
+        entries, details = await describe_page(self._services, request, entries)
         shows_owner = parameters.text("fetch-owner").lower() == "true"
         owner = owner_content(request.existing.account) if shows_owner else None
         begin = (
             ("StartAfter", None if start_after is None else page.show(start_after)),
             ("ContinuationToken", token),
-            ("NextContinuationToken", _write_token(entries[-1].name) if more else None),
+            ("NextContinuationToken", next_token),
             ("KeyCount", len(entries)),
         )
         head = page.head(request.bucket, begin, more=more)
-        return _answer("ListBucketResult", head, _write(entries, page, owner))
+        return _answer("ListBucketResult", head, _write(entries, details, page, owner))
 
     async def _list(self, request: Request, page: Page, marker: str) -> tuple[list[Entry], bool]:
         """Return the entries of a page, and whether there are more after them."""
@@ -196,6 +204,7 @@ class Listings:
         access = S3Access(self._services, request, "")
         await self._references.resolve(request.existing, entries, access)
         last = entries[-1] if more else None
+        entries, details = await describe_page(self._services, request, entries)
         begin = (
             ("KeyMarker", page.show(key_marker)),
             ("VersionIdMarker", parameters.text("version-id-marker")),
@@ -207,7 +216,9 @@ class Listings:
         keys = page.show_all([entry.name for entry in entries])
         version_ids = escape_all([entry.version_id for entry in entries])
         written = [
-            _write_version(entry, entry.row, keys[number], version_ids[number], page, owner)
+            _write_version(
+                entry, entry.row, keys[number], version_ids[number], details[number], page, owner
+            )
             for number, entry in enumerate(entries)
             if entry.row
         ]
@@ -220,7 +231,9 @@ def _answer(root: str, head: Iterable[tuple[str, Content]], rest: str) -> Respon
     return document(root, Fragment(written + rest))
 
 
-def _write(entries: Sequence[Entry], page: Page, owner: Fragment | None) -> str:
+def _write(
+    entries: Sequence[Entry], details: Sequence[str], page: Page, owner: Fragment | None
+) -> str:
     """Return the elements for keys and common prefixes."""
     keys: list[str] = []
     prefixes: list[str] = []
@@ -245,11 +258,16 @@ def _write(entries: Sequence[Entry], page: Page, owner: Fragment | None) -> str:
         for archive in ARCHIVES:
             shown = element("StorageClass", archive)
             contents = contents.replace(shown, shown + element("RestoreStatus", RESTORED_STATUS))
+    if page.shows_metadata:
+        end = "</Contents>"
+        of_objects = [details[index] for index, entry in enumerate(entries) if entry.row]
+        starts = contents.split(end)
+        contents = "".join([starts[index] + text + end for index, text in enumerate(of_objects)])
     return contents + page.prefixes(prefixes)
 
 
 def _write_version(
-    entry: VersionEntry, row: Row, key: str, version_id: str, page: Page, owner: str
+    entry: VersionEntry, row: Row, key: str, version_id: str, details: str, page: Page, owner: str
 ) -> str:
     """Return an entry as text, because `element` would take most of a listing's time."""
     is_latest = "true" if entry.is_latest else "false"
@@ -264,7 +282,7 @@ def _write_version(
     return (
         f"<Version>{shared}<ETag>&quot;{s3_etag(row.etag, row.extra)}&quot;</ETag>"
         f"<Size>{row.size_bytes}</Size><Owner>{owner}</Owner>"
-        f"<StorageClass>{_class_of(row)}</StorageClass>{restore}</Version>"
+        f"<StorageClass>{_class_of(row)}</StorageClass>{restore}{details}</Version>"
     )
 
 

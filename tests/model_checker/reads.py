@@ -117,4 +117,25 @@ def list_versions(bucket: Bucket, _key: str) -> None:
     expect("keys that nobody wrote", listed.keys() - bucket.model.uncertain.keys(), set())
 
 
-WEIGHTS = {get: 5, get_range: 3, swift_get: 3, list_objects: 2, swift_list: 1, list_versions: 1}
+def list_metadata(bucket: Bucket, key: str) -> None:
+    versions = {version.id: version for version in bucket.model.histories[key]}
+    query = {"versions": "", "metadata": "true", "prefix": key}
+    for page in bucket.client.s3_pages(bucket.name, query):
+        for entry in page.findall("Version[UserMetadata]"):  # older releases send none
+            if entry.findtext("Key") == key and (
+                version := versions.get(entry.findtext("VersionId"))
+            ):
+                label = entry.findtext("UserMetadata/X-Amz-Meta-Label", "")
+                listed = label, entry.findtext("UserTags", "").removeprefix("tag=")
+                expect(f"listed metadata of {key} {version}", listed, (version.label, version.tag))
+
+
+WEIGHTS = {
+    get: 5,
+    get_range: 3,
+    swift_get: 3,
+    list_objects: 2,
+    swift_list: 1,
+    list_versions: 1,
+    list_metadata: 1,
+}

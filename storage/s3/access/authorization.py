@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from storage.model.container import ContainerRecord
+from storage.model.object import ObjectRecord
 
 if TYPE_CHECKING:
     from storage.s3.request import Request
@@ -21,6 +22,7 @@ class Resource(NamedTuple):
         version: the version of the object, if the request names one.
         prefix: the prefix of a listing, if it is not a parameter of the request.
         is_new: the request creates the object, so a stored one of this name does not count.
+        record: the object, if the caller has read it already.
     """
 
     container: ContainerRecord | None = None
@@ -29,6 +31,7 @@ class Resource(NamedTuple):
     version: bytes | None = None
     prefix: str | None = None
     is_new: bool = False
+    record: ObjectRecord | None = None
 
     @property
     def arn(self) -> str:
@@ -43,7 +46,7 @@ class Resource(NamedTuple):
     def alias(self) -> Resource | None:
         """The object that an import's source may return instead: MinIO strips leading slashes."""
         if self.key.startswith("/") and self.container is not None and self.container.is_importing:
-            return self._replace(key=self.key.lstrip("/"))
+            return self._replace(key=self.key.lstrip("/"), record=None)
         return None
 
     @property

@@ -225,6 +225,8 @@ class Gate:
         container = resource.container
         if container is None or not resource.key or resource.is_new:
             return None
+        if resource.record is not None:
+            return resource.record
         reads_tags = any(
             name.startswith(EXISTING_TAG) for policy in policies for name in policy.keys
         )
