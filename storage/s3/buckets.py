@@ -158,7 +158,9 @@ class Buckets:
         if request.header(b"x-amz-bucket-object-lock-enabled").lower() == "true":
             values |= {OBJECT_LOCK: ON, VERSIONING: ON}
         if not await self.add(identity, name, values, policy):
-            if region != CLASSIC_REGION or self._settings.minio_compatibility:
+            bucket = await self._engine.container(identity.account, name)
+            lacks_lock = OBJECT_LOCK in values and not (bucket and OBJECT_LOCK in bucket.values)
+            if region != CLASSIC_REGION or self._settings.minio_compatibility or lacks_lock:
                 raise S3Error("BucketAlreadyOwnedByYou", BucketName=name)
         elif tags:
             await self._tag(identity.account, name, tags)

@@ -29,6 +29,7 @@ from storage.swift.bulk.delete import BulkDelete
 from storage.swift.bulk.upload import BulkUpload
 from storage.swift.containers import Containers
 from storage.swift.copies import Copies
+from storage.swift.guards import refuse_ignored_guards
 from storage.swift.hosts.domains import STORAGE_HOST, Domains
 from storage.swift.info import info_document
 from storage.swift.metadata import MetadataRules
@@ -270,6 +271,7 @@ class SwiftApp:
             raise SwiftError(401)
         if self._read_only is not None:
             self._read_only.check(request)
+        refuse_ignored_guards(request)
         if has_form:
             return await self._answer_form(request)
         if request.query and await self._answer_bulk(request):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from storage.model.errors import PreconditionFailedError
 from storage.model.object import ObjectRecord
 from storage.model.swift_times import parse_http_date, whole_seconds
 from storage.proxy.engine import Condition, IfTags
@@ -79,6 +80,28 @@ def match_condition(headers: RequestHeaders) -> IfTags | None:
     if b"if-match" not in headers:
         return None
     return IfTags(_tags(headers[b"if-match"]))
+
+
+def delete_condition(headers: RequestHeaders) -> Condition | None:
+    """Return the condition for deleting an object, or None.
+
+    Raises:
+        SwiftError: 400.
+    """
+    expires_s = delete_at_condition(headers)
+    matches = match_condition(headers)
+    if expires_s is None and matches is None:
+        return None
+
+    def judge(current: ObjectRecord | None, /) -> None:
+        if current is None:
+            return  # a missing object gives 404, whatever the condition
+        if matches is not None:
+            matches(current)
+        if expires_s is not None and current.delete_at_s != expires_s:
+            raise PreconditionFailedError("X-If-Delete-At and X-Delete-At do not match")
+
+    return judge
 
 
 def delete_at_condition(headers: RequestHeaders) -> int | None:

@@ -10,7 +10,6 @@ from storage.model.container import ContainerRecord
 from storage.model.errors import (
     ObjectMissingError,
     PayloadLostError,
-    PreconditionFailedError,
     StoreFullError,
     UnavailableError,
 )
@@ -27,7 +26,7 @@ from storage.swift.access.references import SwiftAccess
 from storage.swift.body import RequestBody, declared_length
 from storage.swift.changes import amendment, new_attributes
 from storage.swift.conditions import (
-    delete_at_condition,
+    delete_condition,
     match_condition,
     normalize_etag,
     read_status,
@@ -332,7 +331,7 @@ class Objects:
     async def delete(self, request: Request) -> Response:
         """DELETE: remove an object."""
         container = existing(request)
-        condition = _delete_condition(request.headers)
+        condition = delete_condition(request.headers)
         if not self._fits(request.target.object):
             raise SwiftError(404)
         version = asked_version(request, container, owner=request.is_owner)
@@ -475,25 +474,3 @@ def announced_etag(headers: RequestHeaders) -> str | None:
     """Return the MD5 that an upload must have according to its headers, or None."""
     tag = normalize_etag(headers.get(b"etag", b"").decode("latin-1"))
     return tag.lower() or None
-
-
-def _delete_condition(headers: RequestHeaders) -> Condition | None:
-    """Return the condition for deleting an object, or None.
-
-    Raises:
-        SwiftError: 400.
-    """
-    expires_s = delete_at_condition(headers)
-    matches = match_condition(headers)
-    if expires_s is None and matches is None:
-        return None
-
-    def judge(current: ObjectRecord | None, /) -> None:
-        if current is None:
-            return  # a missing object gives 404, whatever the condition
-        if matches is not None:
-            matches(current)
-        if expires_s is not None and current.delete_at_s != expires_s:
-            raise PreconditionFailedError("X-If-Delete-At and X-Delete-At do not match")
-
-    return judge

@@ -18,9 +18,11 @@ from storage.s3.access.owner import canonical_id, owner_content
 from storage.s3.attributes.new import STANDARD, new_attributes
 from storage.s3.errors import S3Error
 from storage.s3.integrity import upload_checksum
+from storage.s3.objects.conditions import write_condition
 from storage.s3.objects.encryption import Encryption
 from storage.s3.objects.lock_rights import authorize_lock
 from storage.s3.objects.multipart_refusals import multipart_refusals
+from storage.s3.objects.reference_conditions import resolve_condition
 from storage.s3.replication.pending import pending
 from storage.s3.replication.receiving import Receiver
 from storage.s3.request import Request, RequestHeaders
@@ -50,6 +52,7 @@ class MultipartUploads:
     """
 
     def __init__(self, services: Services) -> None:
+        self._services = services
         self._multipart = services.multipart
         self._configurations = services.configurations
         self._authorizer = services.authorizer
@@ -65,6 +68,7 @@ class MultipartUploads:
         now_s = wall_s(self._clock)
         attributes = new_attributes(headers, container, now_s)
         await authorize_lock(self._authorizer, request)
+        await self._check_condition(request)
         granted = await self._granting.for_object(request, container)
         sealing = await self._encryption.of_new(request)
         status = await self._receiver.admit(request, "s3:ReplicateObject")
@@ -88,6 +92,13 @@ class MultipartUploads:
                 (b"x-amz-checksum-type", plan.type.encode("ascii")),
             )
         return response._replace(headers=told)
+
+    async def _check_condition(self, request: Request) -> None:
+        """Check If-Match and If-None-Match. MinIO's SDK does not repeat them on completion."""
+        condition = write_condition(request.headers)
+        if condition is not None:
+            condition = await resolve_condition(self._services, request, request.key, condition)
+            condition(await self._services.engine.object(request.existing, request.key))
 
     async def abort(self, request: Request) -> Response:
         """AbortMultipartUpload."""

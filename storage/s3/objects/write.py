@@ -55,7 +55,6 @@ class Writes:
     async def create(self, request: Request) -> Response:
         """PutObject. On cancel: the outcome is unknown, but the object is never incomplete."""
         container, key, headers = request.existing, request.key, request.headers
-        refuse_part(request)
         if not request.body.is_declared:
             raise S3Error("MissingContentLength")
         body = CheckedBody(request)
@@ -90,18 +89,6 @@ class Writes:
         told = written_headers(request, record)
         await keep_step()
         return Response(200, [*told, *sealing.headers, *expiration])
-
-
-def refuse_part(request: Request) -> None:
-    """Refuse a request that is meant to upload a part. It would replace the whole object.
-
-    Raises:
-        S3Error: InvalidArgument.
-    """
-    number = request.parameters.get("partNumber")
-    if number is not None:
-        text = "This operation does not accept partNumber without uploadId"
-        raise S3Error("InvalidArgument", text, ArgumentName="partNumber", ArgumentValue=number)
 
 
 def written_headers(request: Request, record: ObjectRecord) -> list[Header]:

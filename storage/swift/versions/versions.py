@@ -20,7 +20,7 @@ from storage.model.version_rows import VersionEntry, VersionQuery
 from storage.proxy.engine import Engine
 from storage.swift.absence import hide, is_unlisted, tidy
 from storage.swift.accept import preferred
-from storage.swift.conditions import match_condition
+from storage.swift.conditions import delete_condition
 from storage.swift.listing import facts_of_kind, read_query
 from storage.swift.request import Request, existing
 from storage.swift.response import Response, SwiftError, page, refuse
@@ -55,7 +55,7 @@ class Versions:
     async def delete(self, request: Request, version: bytes) -> Response:
         """DELETE with `version-id`: remove a version for good; no older one becomes current."""
         container, name = existing(request), request.target.object
-        condition = match_condition(request.headers)
+        condition = delete_condition(request.headers)
         try:
             removed = await self._engine.delete_version(container, name, version, condition)
         except VersionMissingError:
@@ -115,6 +115,8 @@ class Versions:
             raise SwiftError(400, "Invalid Accept header") from None
         if form is None or parameters.raw(b"format") in (b"plain", b"xml"):
             raise SwiftError(406)
+        if b"path" in parameters:
+            raise refuse("A listing of versions does not support path; use prefix and delimiter.")
         asked = read_query(parameters, self._entries_max, of_objects=False)
         marker = parameters.raw(b"version_marker")
         if marker and not asked.marker:
@@ -124,9 +126,11 @@ class Versions:
             after = _NEWEST
         query = VersionQuery(asked.limit, asked.marker, after, asked.prefix, asked.delimiter)
         if asked.reverse:
-            entries = await self._list_back(container, query)
+            entries = await self._list_back(container, query, asked.end_marker)
         else:
             entries = await self._list_on(container, query)
+            if asked.end_marker:
+                entries = await self._before(container, entries, asked.end_marker)
         body = json.dumps([_shown(entry, container.account) for entry in entries]).encode("ascii")
         return Response(200, [(b"Content-Type", b"application/json; charset=utf-8")], body)
 
@@ -144,8 +148,19 @@ class Versions:
             last = entries[-1]
             query = query._replace(key_marker=last.name, version_marker=last.version)
 
+    async def _before(
+        self, container: ContainerRecord, page: list[VersionEntry], end_marker: str
+    ) -> list[VersionEntry]:
+        """Return the entries before a marker. A prefix counts if its first name does."""
+        entries = [entry for entry in page if entry.name < end_marker]
+        if entries and entries[-1].row is None and end_marker.startswith(entries[-1].name):
+            first = await self._list_on(container, VersionQuery(1, prefix=entries[-1].name))
+            if not first or first[0].name >= end_marker:
+                entries.pop()
+        return entries
+
     async def _list_back(
-        self, container: ContainerRecord, query: VersionQuery
+        self, container: ContainerRecord, query: VersionQuery, end_marker: str
     ) -> list[VersionEntry]:
         """List versions in reverse order; this has to read all of them.
 
@@ -153,7 +168,7 @@ class Versions:
             SwiftError: 501, there are too many versions.
         """
         found: list[VersionEntry] = []
-        onward = query._replace(limit=self._entries_max, key_marker="", version_marker=b"")
+        onward = query._replace(limit=self._entries_max, key_marker=end_marker, version_marker=b"")
         latest: dict[str, bytes | None] = {}
         while True:
             page_entries = await self._engine.list_versions(container, onward)
