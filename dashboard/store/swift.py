@@ -38,6 +38,10 @@ class Account:
         """Return the public URL of a bucket or an object."""
         return self._public_url + quote(self._path(*names))
 
+    def s3_url(self, bucket: str) -> str:
+        """Return the public URL of a bucket in the S3 API."""
+        return f"{self._public_url}/{quote(bucket)}"
+
     async def request(
         self,
         method: str,

@@ -16,6 +16,7 @@ from storage.s3.access.authorization import Resource
 from storage.s3.access.explanation import Cause, Explanation
 from storage.s3.access.gate import POLICY, Gate
 from storage.s3.access.owner import display_name
+from storage.s3.access.publication import parse_document, with_swift_grants
 from storage.s3.access.veto import Veto
 from storage.s3.configuration import Configurations
 from storage.s3.iam.errors import IamError, no_such
@@ -142,7 +143,7 @@ class Simulator:
             and not explanation.is_allowed
             and await self._swift_admits(action, resource, scope, context)
         ):
-            return Decision(True, "The Swift ACL X-Container-Read grants it.")
+            return Decision(True, Cause.SWIFT_ADDRESS.value)
         decision = await self._describe(explanation, key, resource)
         if names := ", ".join(filter(str.isprintable, explanation.missing_keys)):
             reason = f"{decision.reason} This may change with a value for {names}."
@@ -180,6 +181,10 @@ class Simulator:
             text = list(key.session_policies or ())[number]
         elif resource.container is not None:
             text = await self._configurations.get(resource.container, POLICY, bytes)
+            stored = parse_document(text)
+            is_appended = index >= (0 if stored is None else len(stored.statements))
+            if is_appended and is_allowed and with_swift_grants(resource.container, None):
+                return Decision(True, Cause.SWIFT_ACL.value)
         statements = json.loads(text)["Statement"] if text else []
         statements = statements if isinstance(statements, list) else [statements]
         if index >= len(statements):

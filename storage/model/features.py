@@ -77,6 +77,10 @@ KEY_ROTATION = ReleaseFeature(
 ADMINISTRATION = ReleaseFeature(
     "administration", "0.4.0", Scope.CLUSTER, "cluster settings and online master keys"
 )
+PUBLICATION = ReleaseFeature(
+    "publication", "0.5.0", Scope.CLUSTER, "buckets that are published through both APIs"
+)
+"""The node obeys `storage.s3.access.publication.PUBLISHED`."""
 
 FEATURES = declared_in(globals())  # declare features above this line
 CLUSTER_FEATURES = tuple(one for one in FEATURES if one.scope is Scope.CLUSTER)

@@ -119,6 +119,7 @@ class Configurations:
     ) -> None:
         """Change a document if there is one, without undoing a concurrent `put` or `delete`.
 
+        If `change` returns no bytes, the document is deleted.
         On cancel: either the old or the new document is valid.
 
         Raises:
@@ -136,6 +137,10 @@ class Configurations:
             document = change(data)
             if document == data:
                 return
+            if not document:
+                if await self._delete_unchanged(bucket, container, former):
+                    return
+                continue
             try:
                 record = await self._engine.put_object(
                     container,
@@ -150,6 +155,21 @@ class Configurations:
             await self._point(bucket, kind, record)
             return
         raise UnavailableError(f"The {kind} of {bucket.name} kept changing during an update.")
+
+    async def _delete_unchanged(
+        self, bucket: ContainerRecord, container: ContainerRecord, document: ObjectRecord
+    ) -> bool:
+        """Delete a document unless it was replaced; return whether none is left."""
+        kind = document.name
+        await self._engine.update_container(bucket.account, bucket.name, {POINTER + kind: ""})
+        try:
+            await self._engine.delete_object(container, kind, if_unchanged(document.write_id))
+        except (PreconditionFailedError, ObjectMissingError):
+            current = await self._engine.object(container, kind)
+            if current is not None:
+                await self._point(bucket, kind, current)
+                return False
+        return True
 
     async def _point(self, bucket: ContainerRecord, kind: str, document: ObjectRecord) -> None:
         pointer = {POINTER + kind: document.write_id.hex()}

@@ -20,6 +20,7 @@ from storage.model.errors import (
 )
 from storage.s3.access.gate import POLICY
 from storage.s3.access.granting import block_of
+from storage.s3.access.publisher import Publisher
 from storage.s3.buckets import Buckets
 from storage.s3.errors import S3Error
 from storage.s3.marks import REGION
@@ -78,13 +79,14 @@ async def _provide(services: Services, owner: Identity, name: str, access: str) 
     if policy is not None and policy not in [_policy(name, one) for one in _ACTIONS]:
         log.warning("the bucket has its own policy; its configured access is ignored", bucket=name)
         return
+    publisher = Publisher(services.engine, services.configurations)
     if access not in _ACTIONS:
-        await services.configurations.delete(bucket, POLICY)
+        await publisher.delete_policy(bucket)
     elif block_of(bucket).policy:
         log.warning("Block Public Access is on; the bucket's access is unchanged", bucket=name)
         return
     else:
-        await services.configurations.put(bucket, POLICY, _policy(name, access))
+        await publisher.put_policy(bucket, _policy(name, access))
     await services.engine.update_container(owner.account, name, {_APPLIED: access})
 
 

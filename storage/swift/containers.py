@@ -8,10 +8,15 @@ from storage.model.container import ContainerRecord
 from storage.model.errors import ContainerNotEmptyError
 from storage.model.swift_times import decimal, http_date, whole_seconds
 from storage.proxy.engine import Engine
+from storage.s3.access.publication import READ_ACL, WRITE_ACL
+from storage.s3.access.publisher import Publisher
 from storage.s3.attributes.versions import is_versioned
+from storage.s3.configuration import Configurations
+from storage.s3.errors import S3Error
 from storage.s3.marks import ON, VERSIONING
 from storage.swift.accounts import listing_headers
 from storage.swift.changes import container_changes
+from storage.swift.conditions import write_condition
 from storage.swift.listing import choose_format, read_query, write_objects
 from storage.swift.metadata import MetadataRules, show
 from storage.swift.quotas import check_container_quotas
@@ -41,6 +46,7 @@ class Containers:
         self._rules = rules
         self._settings = settings
         self._realms = realms
+        self._publisher = Publisher(engine, Configurations(engine))
 
     async def read(self, request: Request) -> Response:
         """GET and HEAD: counters, metadata, and the objects."""
@@ -67,6 +73,9 @@ class Containers:
             raise SwiftError(404)
         if held is not None and policy is not None and policy != held.policy:
             raise SwiftError(409)
+        if write_condition(request.headers) is not None and held is not None:
+            raise SwiftError(412)
+        changes |= await self._prepare_acls(request, changes)
         await self._announce(target, changes)
         created = await self._engine.create_container(
             target.account, target.container, changes, policy
@@ -77,6 +86,7 @@ class Containers:
         """POST: merge metadata into a container."""
         changes = self._changes(request)
         target = existing(request)
+        changes |= await self._prepare_acls(request, changes)
         await self._announce(request.target, changes)
         await self._engine.update_container(target.account, target.name, changes)
         return page(204)
@@ -97,11 +107,25 @@ class Containers:
     def _changes(self, request: Request) -> dict[str, str]:
         held = request.record.values if request.record is not None else {}
         check_container_quotas(request.headers)
-        changes = container_changes(request.headers, held, self._rules, owner=request.is_owner)
+        # An ACL that is not stored can still be removed, because it may show grants of S3.
+        removable = {READ_ACL: "", WRITE_ACL: "", **held}
+        changes = container_changes(request.headers, removable, self._rules, owner=request.is_owner)
         changes |= location_changes(request.headers, held)
         changes |= versioning_change(request.headers, held)
         self._check_destination({**held, **changes})
         return changes
+
+    async def _prepare_acls(self, request: Request, changes: Mapping[str, str]) -> dict[str, str]:
+        """Apply new ACLs to S3's public grants, and return the values to store.
+
+        Raises:
+            SwiftError: 403 because of Block Public Access; 409 if only S3 can revoke a grant.
+        """
+        acls = {name: changes[name] for name in (READ_ACL, WRITE_ACL) if name in changes}
+        try:
+            return await self._publisher.prepare_swift_acls(request.record, acls)
+        except S3Error as error:
+            raise refuse(error.message, error.status) from error
 
     def _check_destination(self, values: Mapping[str, str]) -> None:
         """Refuse to synchronize a container with another cluster if that is impossible.
@@ -142,6 +166,7 @@ class Containers:
         """Return the headers that describe a container; the owner gets more of them."""
         counters = await self._engine.counters(record)
         policy = self._engine.policies.name_of(record.policy)
+        acls = await self._publisher.swift_acls(record) if owner else {}
         return [
             (b"X-Container-Object-Count", b"%d" % counters.objects),
             (b"X-Container-Bytes-Used", b"%d" % counters.size_bytes),
@@ -149,6 +174,6 @@ class Containers:
             (b"Last-Modified", http_date(whole_seconds(record.modified))),
             (b"X-Storage-Policy", policy.encode()),
             (b"Accept-Ranges", b"bytes"),
-            *show(record.values, owner=owner),
+            *show(record.values | acls, owner=owner),
             *container_header(record.values),
         ]

@@ -14,6 +14,7 @@ from starlette.requests import Request
 from atoll.aws.xml import document
 from atoll.web import HttpError
 from dashboard.store.s3 import checksum_of
+from storage.s3.access.publisher import Publisher
 from tests.dashboard.dashboard_cloud import ALL_BUT_THE_STORE, dashboard_cloud
 from tests.dashboard.text_browser import PATIENCE_S
 from tests.revocation.site import FORM
@@ -103,13 +104,33 @@ async def test_publishing_reports_what_happened(console):
     page = await (await page.press("Turn off")).press("Turn off")
     assert await console.status("GET", SWIFT) == 401
     page = (await (await page.press("Publish bucket")).press("Publish")).says("is public")
+    assert [await console.status("GET", path) for path in (SWIFT, "/photos/a")] == [200, 200]
+    page = (await page.says(f"{console.store.url}/photos/").press("Make bucket private")).says(
+        "is private"
+    )
     draft = await page.press("Draft policy", preset="Public downloads")
     assert await console.status("GET", "/photos/a") == 403
+    page = (await (await draft.press("Save policy")).press("Make bucket private")).says(
+        "is private"
+    )
+    assert [await console.status("GET", path) for path in (SWIFT, "/photos/a")] == [401, 403]
+    page = await (await page.press("Publish bucket")).press("Publish")
+    draft = await page.press("Draft policy", preset="Public downloads below public/")
     page = await (await draft.press("Save policy")).press("Make bucket private", status=422)
-    page = await page.says("still public. Statement 1 (PublicRead)").press("Block public access")
+    page = await page.says("still public. Statement 1 (PublicFolder)").press("Block public access")
     assert await console.status("GET", "/photos/a") == 403
     await page.says("is private").press("Publish bucket", status=422)
     (await page.press("Save policy", status=422)).says("refuses public policies")
+
+
+async def test_a_bucket_that_an_older_release_published_keeps_its_address(console, monkeypatch):
+    with monkeypatch.context() as patches:
+        patches.setattr(Publisher, "_mark", lambda self: {})
+        await (await (await console.settings()).press("Publish bucket")).press("Publish")
+    (await console.settings()).says("at the Swift address only", "/v1/AUTH_demo/photos/")
+    assert [await console.status("GET", path) for path in (SWIFT, "/photos/a")] == [200, 403]
+    await console.s3("DELETE", "/photos?policy")
+    (await console.settings()).says("is private", "Publish bucket")
 
 
 async def test_a_policy_that_denies_everything_can_be_removed(console):

@@ -18,9 +18,9 @@ FEATURES = {
 SLOW_FEATURES = {
     "locked": {"inventory"},
     "switched": {"import"},
-    "plain": {"logging", "expiration"},
+    "plain": {"logging", "expiration", "publication"},
 }
-"""Only in long runs: they need commands, or their checks wait for a duty's next round."""
+"""Only in long runs: they need commands or nodes of one release, or wait for a duty's round."""
 REPORTS = "reports"
 """The bucket for inventories and access logs."""
 SEGMENTS = "segments"

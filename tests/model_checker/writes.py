@@ -9,7 +9,7 @@ from urllib.parse import quote
 
 from tests.model_checker.buckets import SEGMENTS, Bucket
 from tests.model_checker.client import parse_xml
-from tests.model_checker.model import ENABLED, NULL, SUSPENDED, Version, current
+from tests.model_checker.model import ENABLED, NULL, SUSPENDED, Version, current, expect
 from tests.model_checker.reads import key_headers, md5
 
 SIZES_BYTES = (1, 200, 200, 5000, 20_000, 70_000, 140_000)
@@ -219,6 +219,25 @@ def swift_delete(bucket: Bucket, key: str) -> None:
         _create(bucket, key, marker, partial(bucket.swift, "DELETE", key))
 
 
+def publish_and_revoke(bucket: Bucket, _key: str) -> None:
+    """Each API, on any node, shows at once what either API has published or revoked."""
+    if "publication" not in bucket.features:
+        return
+    s3 = partial(bucket.client.s3, path=bucket.name, query={"policy": ""})
+    swift = partial(bucket.client.swift, path=bucket.name)
+    read = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject"}
+    policy = json.dumps({"Statement": [read | {"Resource": f"arn:aws:s3:::{bucket.name}/*"}]})
+    for acl, through_s3 in (
+        (".r:*", partial(s3, "PUT", body=policy.encode())),
+        ("", partial(s3, "DELETE")),
+    ):
+        bucket.random.choice(
+            (through_s3, partial(swift, "POST", headers={"x-container-read": acl}))
+        )()
+        expect("the read ACL", swift("HEAD").headers.get("x-container-read", ""), acl)
+        s3("GET", statuses=[200 if acl else 404])
+
+
 WEIGHTS = {
     put: 6,
     put_conditionally: 2,
@@ -236,4 +255,5 @@ WEIGHTS = {
     swift_put_composite: 2,
     swift_copy: 2,
     swift_delete: 1,
+    publish_and_revoke: 1,
 }

@@ -31,6 +31,7 @@ async def show_settings(context: PageContext, draft: str = "") -> View:
     documents = {name: await optional(bucket.configuration(name)) for name in names}
     rules, replication = await optional(bucket.rules()), documents["replication"]
     readers = sharing.readers(about or {})
+    exposure = await sharing.find_exposure(context)
     return View(
         "objects/settings.html",
         about=about,
@@ -39,15 +40,16 @@ async def show_settings(context: PageContext, draft: str = "") -> View:
         classes={name: name for name in CLASSES_BY_COLDNESS},
         draft=draft,
         expiries={name: label for name, (_, label) in lifecycle.EXPIRIES.items()},
-        exposure=await sharing.find_exposure(context),
+        exposure=exposure,
         fields={name: one and leaves(one) for name, one in documents.items()},
         has_links=LINK_KEY in (about or {}),
         has_s3=has_s3,
         is_public=sharing.ANYBODY in readers,
-        others=[one for one in readers if one != sharing.ANYBODY],
+        others=sharing.private_readers(readers),
         policy=None if policy is None else pretty_json(policy.decode(errors="replace")),
         presets={sid: preset.label for sid, preset in sharing.PRESETS.items()},
         quota_gb=protection.quota_gb(about or {}),
+        readers=readers,
         replication=replication
         and [*map(protection.describe_replication, replication.all("Rule"))],
         rules=rules and [*map(lifecycle.describe_rule, rules)],
@@ -56,7 +58,7 @@ async def show_settings(context: PageContext, draft: str = "") -> View:
             {**one, "name": unquote_plus(one["Key"])}
             for one in await optional(bucket.uploads()) or ()
         ],
-        url=context.objects.url(bucket.name),
+        url=sharing.public_url(context, exposure, has_s3=has_s3),
     )
 
 

@@ -14,6 +14,7 @@ from dashboard.store.s3 import leaves
 from dashboard.store.swift import LINK_KEY
 
 ANYBODY: Final = ".r:*"
+LISTINGS: Final = ".rlistings"
 BLOCKS: Final = (
     "BlockPublicAcls",
     "IgnorePublicAcls",
@@ -49,8 +50,23 @@ async def find_exposure(context: PageContext, name: str = "") -> Resource | None
 
 
 def readers(about: Mapping[str, str]) -> list[str]:
-    """Return the entries of a bucket's Swift read ACL."""
+    """Return the entries of a bucket's Swift read ACL, which shows S3's public grants too."""
     return [one for one in about.get("x-container-read", "").split(",") if one]
+
+
+def private_readers(entries: list[str]) -> list[str]:
+    """Return a Swift read ACL without the entries that let everybody read or list."""
+    return [one for one in entries if one not in (ANYBODY, LISTINGS)]
+
+
+def public_url(context: PageContext, exposure: Resource | None, *, has_s3: bool) -> str:
+    """Return an address at which a published bucket is served: S3's, if it serves it."""
+    from storage.s3.access.explanation import Cause  # imported late: it loads the storage engine
+
+    reasons = [one["Reason"] for one in exposure["Grants"]] if exposure else []
+    is_swift_only = not has_s3 or not reasons or Cause.SWIFT_ADDRESS.value in reasons
+    url_of = context.objects.url if is_swift_only else context.objects.s3_url
+    return url_of(context.bucket.name)
 
 
 async def set_header(context: PageContext, header: str, value: str) -> None:
@@ -61,25 +77,28 @@ async def set_header(context: PageContext, header: str, value: str) -> None:
 async def _publish(context: PageContext) -> View | str:
     name = context.bucket.name
     before = readers(await context.objects.about(name))
-    others = [one for one in before if one != ANYBODY]
 
     async def set_readers(entries: list[str]) -> None:
         await set_header(context, "x-container-read", ",".join(entries))
 
     if not context.text("on"):
-        await set_readers(others)
+        await set_readers(private_readers(before))
         exposure = await find_exposure(context)
         if exposure and exposure["Grants"]:
             reason = exposure["Grants"][0]["Reason"]
-            raise HttpError(409, f"The ACL was removed, but {name} is still public. {reason}")
-        return "Bucket made private" if exposure and not exposure["Caveats"] else "ACL removed"
+            raise HttpError(409, f"{name} is still public. {reason}")
+        return (
+            "Bucket made private"
+            if exposure and not exposure["Caveats"]
+            else "Public links revoked"
+        )
     block = await optional(context.bucket.configuration("publicAccessBlock"))
-    if block and leaves(block).get("BlockPublicAcls") == "true":
+    if block and "true" in map(leaves(block).get, ("BlockPublicAcls", "BlockPublicPolicy")):
         raise HttpError(409, f"{name} was not published. Turn off Block Public Access first.")
     if not context.text("sure"):
         text = "Anybody who knows or guesses the name of an object can read it, without signing in."
         return confirm([name], "bucket", text, "Publish")
-    await set_readers([ANYBODY, *others])
+    await set_readers([ANYBODY, *(one for one in before if one != ANYBODY)])
     async with undoing(lambda: set_readers(before)):  # or lifting the block would publish it
         if (exposure := await find_exposure(context)) is None:
             raise HttpError(409, f"{name} was not published: its access could not be verified.")

@@ -22,6 +22,8 @@ class Cause(Enum):
     OWNER = "The key has an owner's rights in the account."
     RESELLER = "The key's user administers all accounts."
     ACL = "An S3 ACL grants it."
+    SWIFT_ACL = "The Swift ACL X-Container-Read grants it."
+    SWIFT_ADDRESS = "The Swift ACL X-Container-Read grants it, at the Swift address only."
     READ_ONLY = "The operator has made the account read-only."
     PUBLIC_BLOCK = "Block Public Access overrides the public grant."
     KEY_LIMIT = "The key's own policy does not allow it."

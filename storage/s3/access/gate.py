@@ -44,6 +44,7 @@ from storage.s3.access.decision import (
 from storage.s3.access.explanation import Cause, Explanation, explain
 from storage.s3.access.global_keys import Situation
 from storage.s3.access.owner import canonical_id, id_of
+from storage.s3.access.publication import with_swift_grants
 from storage.s3.configuration import Configurations
 from storage.s3.errors import S3Error
 from storage.s3.policy import Caller, Kind, Policy, Question, parse_policy
@@ -138,8 +139,9 @@ class Gate:
         return self._read_only.forbids(owner.account, is_delete=action.startswith(_DELETES))
 
     async def policy(self, container: ContainerRecord) -> Policy | None:
-        """Return a bucket's policy, if it has one."""
-        return await self._configurations.get(container, POLICY, read_policy)
+        """Return a bucket's policy, with what its Swift ACL has published; None if it is empty."""
+        stored = await self._configurations.get(container, POLICY, read_policy)
+        return with_swift_grants(container, stored)
 
     async def _is_allowed(self, request: Request, action: str, resource: Resource) -> bool:
         alias = resource.alias

@@ -1,6 +1,6 @@
 """Applies S3's denials to the store's other API.
 
-Each API has its own access rules, and a rule of one API grants nothing in another. But denials
+Each API has its own access rules, and only public reads (`publication`) carry over. But denials
 apply to both: what a bucket's policy denies, and public access that "Block Public Access" forbids.
 
 A policy is evaluated for every caller, as S3 would. For callers whom only an access rule (ACL) of
@@ -22,8 +22,8 @@ from storage.s3.access.condition_keys import EXISTING_TAG, tls_version
 from storage.s3.access.decision import caller_of
 from storage.s3.access.gate import POLICY, read_policy
 from storage.s3.access.global_keys import Situation, global_key, tag
-from storage.s3.access.granting import block_of
 from storage.s3.access.owner import id_of
+from storage.s3.access.publication import is_blocked
 from storage.s3.attributes.tags import tags_of
 from storage.s3.configuration import Configurations
 from storage.s3.policy import Question, Verdict
@@ -111,8 +111,7 @@ class Veto:
             action: the S3 action closest to the request, such as "s3:GetObject".
             key: name of the object, or empty.
         """
-        block = block_of(container)
-        if identity is None and (block.ignore_acls or block.restrict):
+        if identity is None and is_blocked(container):
             return True
         policy = await self._configurations.get(container, POLICY, read_policy)
         if policy is None:

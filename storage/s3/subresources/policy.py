@@ -7,6 +7,8 @@ from collections.abc import Mapping
 from storage.model.features import REPEATED_SIDS
 from storage.s3.access.gate import POLICY, bucket_acl, read_policy
 from storage.s3.access.granting import block_of
+from storage.s3.access.publication import READ_ACL, is_blocked, statements_of_acl
+from storage.s3.access.publisher import Publisher
 from storage.s3.documents import read_body
 from storage.s3.errors import S3Error
 from storage.s3.policy import Kind, PolicyError, decode_json, is_public, parse_new_policy
@@ -28,6 +30,7 @@ class BucketPolicies:
     def __init__(self, services: Services) -> None:
         self._configurations = services.configurations
         self._engine = services.engine
+        self._publisher = Publisher(services.engine, services.configurations)
         self._size_bytes_max = services.settings.document_bytes_max
 
     def handlers(self) -> Mapping[str, Handler]:
@@ -41,10 +44,10 @@ class BucketPolicies:
 
     async def get(self, request: Request) -> Response:
         """GetBucketPolicy."""
-        found = await self._configurations.get(request.existing, POLICY, bytes)
-        if found is None:
+        policy = await self._publisher.policy(request.existing)
+        if policy is None:
             raise S3Error("NoSuchBucketPolicy", BucketName=request.bucket)
-        return Response(200, [_JSON], found)
+        return Response(200, [_JSON], policy)
 
     async def put(self, request: Request) -> Response:
         """PutBucketPolicy."""
@@ -59,12 +62,12 @@ class BucketPolicies:
             raise S3Error("MalformedPolicy", str(error)) from None
         if block_of(request.existing).policy and is_public(policy):
             raise S3Error("AccessDenied")
-        await self._configurations.put(request.existing, POLICY, text.encode())
+        await self._publisher.put_policy(request.existing, text.encode())
         return Response(204)
 
     async def delete(self, request: Request) -> Response:
         """DeleteBucketPolicy. It is no error if there is none."""
-        await self._configurations.delete(request.existing, POLICY)
+        await self._publisher.delete_policy(request.existing)
         return Response(204)
 
     async def status(self, request: Request) -> Response:
@@ -76,5 +79,7 @@ class BucketPolicies:
         container = request.existing
         policy = await self._configurations.get(container, POLICY, read_policy)
         by_list = bucket_acl(container).is_public and not block_of(container).ignore_acls
+        by_swift = statements_of_acl(container.name, container.values.get(READ_ACL, ""))
+        by_list = by_list or (bool(by_swift) and not is_blocked(container))
         is_open = by_list or (policy is not None and is_public(policy))
         return document("PolicyStatus", (("IsPublic", is_open),))

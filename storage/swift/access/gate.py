@@ -12,8 +12,10 @@ from storage.model.object import ObjectRecord
 from storage.model.reserved import is_reserved
 from storage.proxy.engine import Engine
 from storage.s3.access.gate import POLICY
+from storage.s3.access.publication import is_blocked
+from storage.s3.access.publisher import Publisher
 from storage.s3.access.veto import ForeignRequest
-from storage.s3.configuration import pointer_of
+from storage.s3.configuration import Configurations, pointer_of
 from storage.swift.access.acl import parse_account_acl, parse_container_acl
 from storage.swift.access.authorization import (
     Caller,
@@ -108,6 +110,7 @@ class Gate:
         self._clock = clock or real_world().clock
         self._engine = engine
         self._veto = veto
+        self._publisher = Publisher(engine, Configurations(engine))
         self._prefixes = account_prefixes(settings)
         self._account_bytes_max = settings.account_name_bytes_max
         self._container_bytes_max = settings.container_name_bytes_max
@@ -136,6 +139,8 @@ class Gate:
             standing = standing_by_role(identity, target, permission, self._prefixes)
         if standing is Standing.REFUSED:
             standing = await self._standing_by_rules(caller, target, permission, record)
+            if standing is Standing.REFUSED and permission is Permission.READ:
+                standing = await self._standing_by_s3(target, record, intent)
             if standing is Standing.ADMITTED and record is not None:
                 standing = await self._unless_forbidden(identity, target, permission, record)
         if standing is Standing.REFUSED:
@@ -229,6 +234,8 @@ class Gate:
         if record is not None and permission in _RULE_OF_PERMISSION:
             rule = record.values.get(_RULE_OF_PERMISSION[permission], "")
             acl = parse_container_acl(rule)
+            if acl.referrers and is_blocked(record):
+                acl = acl._replace(referrers=())
             if is_admitted_by_container(acl, identity, target, caller.referrer.decode("latin-1")):
                 return Standing.ADMITTED
         if identity is None or not self._can_exist(target):
@@ -238,6 +245,16 @@ class Gate:
             return Standing.REFUSED
         account_acl = parse_account_acl(found[0].values.get("x-account-access-control", ""))
         return standing_by_account(account_acl, identity, target, permission)
+
+    async def _standing_by_s3(
+        self, target: Target, record: ContainerRecord | None, intent: Intent | None
+    ) -> Standing:
+        """Admit a reader of what was published through S3."""
+        if record is None:
+            return Standing.REFUSED
+        actions = _ACTIONS[Permission.READ, target.level] if intent is None else intent.actions
+        is_published = await self._publisher.admits_swift_read(record, actions, target.object)
+        return Standing.ADMITTED if is_published else Standing.REFUSED
 
     async def _unless_forbidden(
         self,
