@@ -73,7 +73,7 @@ def statements_of_acl(bucket: str, acl: str) -> dict[str, Json]:
     denied = [host[1:] for host in hosts if host.startswith("-")]
     tests = {"StringLike": [] if "*" in allowed else allowed, "StringNotLike": denied}
     condition = {
-        operator: {"aws:Referer": [f"*://{'*' * host.startswith('.')}{host}/*" for host in names]}
+        operator: {"aws:Referer": sorted(set(map(_referrer_pattern, names)))}
         for operator, names in tests.items()
         if names
     }
@@ -82,6 +82,10 @@ def statements_of_acl(bucket: str, acl: str) -> dict[str, Json]:
         for entry in _ACTIONS
         if entry == OBJECTS or entry in entries
     }
+
+
+def _referrer_pattern(host: str) -> str:
+    return f"*://*{host}/*" if host.startswith(".") else f"*://{host}/*"
 
 
 def public_statement(bucket: str, entry: str) -> Json:
@@ -138,7 +142,7 @@ def entries_of_policy(policy: Policy | None, bucket: str) -> dict[str, list[str]
 def missing_statements(document: bytes | None, bucket: str, acl: str) -> dict[str, Json]:
     """Return those of `statements_of_acl` whose access a policy does not grant."""
     published = published_by(parse_document(document), bucket)
-    stored = _statements(document)
+    stored = list(map(_unnamed, _statements(document)))
     return {
         entry: statement
         for entry, statement in statements_of_acl(bucket, acl).items()
@@ -151,6 +155,15 @@ def with_statements(document: bytes | None, statements: Collection[Json]) -> byt
     if not statements:
         return document
     return _write(document, [*_statements(document), *statements])
+
+
+def without_referrers(document: bytes, bucket: str, acl: str) -> bytes:
+    """Return a policy without the statements that show a Swift ACL's referrers; it may be empty.
+
+    Clients write back what they were shown. If stored, these statements would open S3's address.
+    """
+    shown = [one for one in statements_of_acl(bucket, acl).values() if "Condition" in one]
+    return _keep(document, [one for one in _statements(document) if _unnamed(one) not in shown])
 
 
 def without_entries(document: bytes, bucket: str, entries: Collection[str]) -> bytes:
@@ -170,9 +183,7 @@ def without_entries(document: bytes, bucket: str, entries: Collection[str]) -> b
             kept.append(fields)
         elif rest not in ([], [_LOCATION]):
             kept.append({**fields, "Action": rest})
-    if kept == stored:
-        return document
-    return _write(document, kept) if kept else b""
+    return _keep(document, kept)
 
 
 def parse_document(document: bytes | None) -> Policy | None:
@@ -203,6 +214,16 @@ def _allows_any(statement: Statement, actions: Iterable[str]) -> bool:
 
 def _statements(document: bytes | None) -> list[Json]:
     return as_list(json.loads(document)["Statement"]) if document else []
+
+
+def _unnamed(statement: Json) -> Json:
+    return {name: value for name, value in statement.items() if name != "Sid"}
+
+
+def _keep(document: bytes, statements: list[Json]) -> bytes:
+    if statements == _statements(document):
+        return document
+    return _write(document, statements) if statements else b""
 
 
 def _write(document: bytes | None, statements: list[Json]) -> bytes:

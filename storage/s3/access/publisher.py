@@ -34,6 +34,7 @@ from storage.s3.access.publication import (
     with_statements,
     with_swift_grants,
     without_entries,
+    without_referrers,
 )
 from storage.s3.configuration import Configurations
 from storage.s3.errors import S3Error
@@ -69,12 +70,17 @@ class Publisher:
 
         On cancel: repeat it.
         """
-        omitted = missing_statements(document, bucket.name, bucket.values.get(READ_ACL, ""))
+        acl = bucket.values.get(READ_ACL, "")
+        omitted = missing_statements(document, bucket.name, acl)
         if omitted:
             await self._update(
                 bucket, _swift_acl_without(bucket, listings_only=OBJECTS not in omitted)
             )
-        await self._configurations.put(bucket, POLICY, document)
+        document = without_referrers(document, bucket.name, acl)
+        if document:
+            await self._configurations.put(bucket, POLICY, document)
+        else:
+            await self._configurations.delete(bucket, POLICY)
         if OBJECTS in published_by(parse_document(document), bucket.name):
             await self._update(bucket, self._mark())
 

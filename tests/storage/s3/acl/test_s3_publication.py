@@ -122,6 +122,15 @@ async def test_writing_back_what_is_shown_grants_no_other_action(bucket, way):
     assert {name.split()[1] for name in now} == {name.split()[1] for name in served}
 
 
+@pytest.mark.parametrize("others", [(), (KEEP,)])
+async def test_a_referrer_statement_that_mc_writes_back_opens_no_s3_address(bucket, others):
+    await bucket.set_readers(".r:*,.r:-y,.r:-x")
+    shown = await bucket.statements()
+    await set_policy(bucket.owner, *others, {**shown[0], "Sid": ""})
+    assert (await bucket.readers(), await bucket.served()) == (".r:*,.r:-y,.r:-x", {"swift object"})
+    assert (await bucket.statements())[len(others) :] == shown
+
+
 async def test_other_statements_and_readers_stay(bucket):
     upload = {"Action": ["s3:GetObject", "s3:PutObject"], "Resource": f"{ARN}/*"}
     friend = {**READ, "Principal": {"AWS": "other"}}
