@@ -137,6 +137,7 @@ ROOMS = {
         "bucket_status",
         "buckets",
         "provisioning",
+        "listed_metadata",
         "listing",
         "control",
         "app",
@@ -185,6 +186,7 @@ ROOMS = {
         "info",
         "operator",
         "web",
+        "guards",
         "app",
     ),
 }
