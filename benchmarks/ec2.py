@@ -25,7 +25,7 @@ from compute import model as nova
 from compute.ec2 import model as ec2
 from compute.metadata.documents import ec2_id
 from net import model as neutron
-from tests.chassis.asgi_client import ask
+from tests.atoll.web.asgi_client import ask
 from tests.compute.aws import AwsCloud, aws_cloud
 
 INSTANCES = 1000

@@ -26,8 +26,8 @@ from benchmarks.load import KIB, NotInstalledError
 from benchmarks.report import Row, value_row
 from benchmarks.sandbox import sandboxed_rows
 from compute.defaults.names import first_image
-from tests.chassis.postgresql import PROGRAMS, PostgreSQL, postgresql
-from tests.chassis.rabbitmq import IS_INSTALLED, RabbitMQ, rabbitmq
+from tests.atoll.bus.rabbitmq import IS_INSTALLED, RabbitMQ, rabbitmq
+from tests.atoll.sql.postgresql import PROGRAMS, PostgreSQL, postgresql
 from tests.cloud.running_cloud import RunningCloud
 from tests.compute.real_cloud import FLAGS, end, process_of
 from tests.compute.real_user import COUNT, NEUTRON, NOVA, RECOUNT, User, until

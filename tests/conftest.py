@@ -42,7 +42,7 @@ def _log_stays_as_it_was(monkeypatch: pytest.MonkeyPatch) -> None:
 @needs("server")
 def postgresql_server() -> Iterator[object]:
     """One PostgreSQL for all tests of the session, started when the first one asks."""
-    from tests.chassis.postgresql import postgresql
+    from tests.atoll.sql.postgresql import postgresql
 
     with postgresql() as server:
         yield server
@@ -52,7 +52,7 @@ def postgresql_server() -> Iterator[object]:
 @needs("server")
 def mariadb_server() -> Iterator[object]:
     """The same of MariaDB."""
-    from tests.chassis.mariadb import mariadb
+    from tests.atoll.sql.mariadb import mariadb
 
     with mariadb() as server:
         yield server

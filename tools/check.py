@@ -15,7 +15,7 @@ ROOT = Path(__file__).parents[1]
 ALWAYS = "tests/project"
 FOLDERS = {
     "all": ("tests",),
-    "atoll": ("tests/atoll", "tests/atoll_world", "tests/chassis", "tests/services"),
+    "atoll": ("tests/atoll", "tests/services"),
 }
 """Packages whose tests are not simply in `tests/<package>`."""
 

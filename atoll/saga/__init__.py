@@ -12,7 +12,7 @@
 A step that raises a `Failure` must have changed nothing. Only after an `UnavailableError` is it
 unknown whether the step changed something. Each step is `async (state, facts) -> facts | None`.
 After a crash a step may run again. So may its undo, even if the step has done nothing yet. So ids
-are drawn before the saga begins, and are part of the facts. `saga_trial.py` in `tests/chassis/`
+are drawn before the saga begins, and are part of the facts. `tests/atoll/saga/saga_trial.py`
 tests every saga.
 
 Sagas run on `LeaseQueue`, which resumes any kind of stored work after a crash. A service whose work

@@ -5,7 +5,7 @@ from starlette.responses import PlainTextResponse
 
 from atoll.control.gateway import Gateway
 from storage.processes.front import Front
-from tests.chassis.asgi_client import ask
+from tests.atoll.web.asgi_client import ask
 
 API = PlainTextResponse("api")
 HTML = {"accept": "text/html,application/xhtml+xml,*/*;q=0.8"}

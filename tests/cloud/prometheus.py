@@ -14,7 +14,7 @@ import pytest
 import yaml
 
 from benchmarks.load import free_port
-from tests.atoll.test_monitoring_files import ALERTS
+from tests.atoll.metrics.test_monitoring_files import ALERTS
 from tests.cloud.running_cloud import RunningCloud, wait_for
 
 PATIENCE_S = 90

@@ -16,7 +16,7 @@ from benchmarks.disks.loop_devices import mounted, set_limits, throttle
 from benchmarks.wan.cluster import run_atoll
 from benchmarks.wan.network import Network
 from storage.sites.lag import LATE_S
-from tests.atoll.test_monitoring_files import RULES, TARGETS
+from tests.atoll.metrics.test_monitoring_files import RULES, TARGETS
 from tests.cloud.prometheus import needs_prometheus, watching
 from tests.cloud.running_cloud import wait_for
 from tests.cloud.swift_client import SwiftClient

@@ -12,7 +12,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from tests.chassis.postgresql import PROGRAMS, PostgreSQL
+from tests.atoll.sql.postgresql import PROGRAMS, PostgreSQL
 from tests.cloud.running_cloud import wait_for
 from tests.cloud.volume_commands import ask, options, qemu_io, run
 from tests.cluster.faulty_disk import FaultyDisk

@@ -28,7 +28,7 @@ from compute.ec2.declaration import SERVICE as EC2
 from image.declaration import SERVICE as IMAGE
 from net.declaration import SERVICE as NETWORK
 from net.facade import Net
-from tests.chassis.asgi_client import ask
+from tests.atoll.web.asgi_client import ask
 from tests.compute.nova import no_tap
 from tests.compute.simulated_driver import SimulatedDriver
 from tests.identity.identity_cloud import IdentityCloud, Person, accounts_of, open_cloud

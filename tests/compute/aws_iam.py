@@ -15,7 +15,7 @@ from storage.s3.iam.app import IamApp
 from storage.s3.iam.principals import Principals
 from storage.s3.iam.store import DirectoryStore
 from storage.s3.settings import S3Settings
-from tests.chassis.asgi_client import ask
+from tests.atoll.web.asgi_client import ask
 from tests.compute.aws import REGION, Aws, AWSResponse, Received, aws_cloud
 from tests.storage.s3.iam.iam_harness import trust
 

@@ -26,7 +26,7 @@ from compute.agent.sync import DesiredState
 from compute.declaration import service
 from compute.driver.interface import Driver
 from compute.facade import Clients, Compute
-from tests.chassis.asgi_client import Answer, ask
+from tests.atoll.web.asgi_client import Answer, ask
 from tests.compute.fake_clients import Images, Networks, Shelf, Wires
 from tests.compute.rigs import Tap
 from tests.compute.simulated_driver import SimulatedDriver

@@ -16,8 +16,8 @@ from threading import Event, Thread
 import psycopg
 import pytest
 
-from tests.chassis.postgresql import postgresql
-from tests.chassis.rabbitmq import rabbitmq
+from tests.atoll.bus.rabbitmq import rabbitmq
+from tests.atoll.sql.postgresql import postgresql
 from tests.compute.real_cloud import end, process_of, processes
 from tests.compute.real_user import BOOT, COUNT, NEUTRON, NOVA, RECOUNT, User, until
 from tests.compute.two_hosts import ONE, TWO, TwoHosts

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.chassis.postgresql import postgresql
-from tests.chassis.rabbitmq import rabbitmq
+from tests.atoll.bus.rabbitmq import rabbitmq
+from tests.atoll.sql.postgresql import postgresql
 from tests.cloud.running_cloud import RunningCloud, wait_for
 from tests.compute.real_cloud import FLAGS, OURS, Client, end, is_over, processes
 from tests.compute.real_user import User, until

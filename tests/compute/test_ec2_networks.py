@@ -9,7 +9,7 @@ import pytest
 from atoll.world import real_world
 from storage.auth.users_file import create_users_file
 from storage.data_folder import StorageFolder
-from tests.chassis.asgi_client import ask
+from tests.atoll.web.asgi_client import ask
 from tests.compute.aws import Aws, AwsCloud, aws_cloud
 
 pytestmark = pytest.mark.slow

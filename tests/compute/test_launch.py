@@ -20,7 +20,7 @@ from compute.cli.servers.launch import Launch
 from compute.service import servers
 from compute.service.desired_state import changes_since
 from net.defaults.first_start import create_networks
-from tests.chassis.asgi_client import ask
+from tests.atoll.web.asgi_client import ask
 from tests.compute.aws import HOST, aws_cloud, upload_image
 from tests.compute.launch_samples import bootable_iso, write_catalog
 from tests.compute.nova import nova

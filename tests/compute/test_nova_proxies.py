@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.chassis.asgi_client import ask
+from tests.atoll.web.asgi_client import ask
 from tests.compute.aws import aws_cloud
 from tests.services.tenants import two_tenants
 

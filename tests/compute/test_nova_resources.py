@@ -11,7 +11,7 @@ from pydantic import ValidationError
 from compute.api.servers import listing
 from compute.api.servers.bodies import ServerChanges
 from compute.service.key_pairs import generate
-from tests.chassis.asgi_client import ask
+from tests.atoll.web.asgi_client import ask
 from tests.compute.nova import Nova, nova
 
 

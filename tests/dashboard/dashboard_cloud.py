@@ -39,7 +39,7 @@ from storage.s3.iam.store import DirectoryStore
 from storage.s3.settings import S3Settings
 from storage.swift.app import SwiftApp
 from storage.swift.settings import SwiftSettings
-from tests.chassis.asgi_client import ask
+from tests.atoll.web.asgi_client import ask
 from tests.compute.controls import no_tap
 from tests.compute.simulated_driver import SimulatedDriver
 from tests.dashboard.text_browser import PATIENCE_S, Browser

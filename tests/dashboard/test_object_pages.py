@@ -11,7 +11,7 @@ from atoll.aws.xml import Element, parse
 from atoll.web import HttpError
 from dashboard.pages.objects.details import as_text
 from dashboard.store.s3 import Bucket, checksum_of
-from tests.chassis.asgi_client import ask
+from tests.atoll.web.asgi_client import ask
 from tests.dashboard.dashboard_cloud import DashboardCloud
 from tests.dashboard.text_browser import Page
 

@@ -12,7 +12,7 @@ from urllib.parse import urldefrag, urlencode, urljoin
 import lxml.html
 import trio
 
-from tests.chassis.asgi_client import Answer, ask
+from tests.atoll.web.asgi_client import Answer, ask
 
 PATIENCE_S = 90
 

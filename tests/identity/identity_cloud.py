@@ -23,7 +23,7 @@ from identity.facade import Identity
 from identity.roster.offline import RosterUsers
 from storage.proxy.engine import Engine
 from storage.services.opening import Accounts
-from tests.chassis.asgi_client import Answer, ask
+from tests.atoll.web.asgi_client import Answer, ask
 from tests.storage.memory_store import memory_store
 
 QUICK = {"identity.password_cost_log2": 4}

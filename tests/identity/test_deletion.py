@@ -9,8 +9,8 @@ import trio
 from identity.service import projects, removal
 from identity.service.deletion import DELETE_PROJECT, DeletionContext
 from identity.service.transaction import Transaction
-from tests.chassis.library.api import SERVICE as LIBRARY
-from tests.chassis.saga_trial import try_saga
+from tests.atoll.library.api import SERVICE as LIBRARY
+from tests.atoll.saga.saga_trial import try_saga
 from tests.identity.identity_cloud import IdentityCloud, open_cloud
 
 PROJECT_ID = "ab" * 16

@@ -18,7 +18,7 @@ from identity.roster.folder import IdentityFolder
 from identity.roster.offline import RosterUsers
 from identity.roster.tokens import Tokens
 from identity.service.followers import apply_response, encode_request
-from tests.chassis.asgi_client import ask
+from tests.atoll.web.asgi_client import ask
 from tests.identity.identity_cloud import IdentityCloud, open_cloud
 
 

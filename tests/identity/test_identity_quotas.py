@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.chassis.library.api import SERVICE as LIBRARY
+from tests.atoll.library.api import SERVICE as LIBRARY
 from tests.identity.identity_cloud import open_cloud
 
 

@@ -11,8 +11,8 @@ from atoll.errors import RefusedError
 from atoll.object_store import ObjectStore
 from atoll.web import ServiceContext
 from identity.facade import Identity
-from tests.chassis.library.api import SERVICE as LIBRARY
-from tests.chassis.library.api import Library, open_library
+from tests.atoll.library.api import SERVICE as LIBRARY
+from tests.atoll.library.api import Library, open_library
 from tests.identity.identity_cloud import open_cloud
 
 

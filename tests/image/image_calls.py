@@ -8,7 +8,7 @@ import trio
 from atoll.sql.transaction import SYSTEM
 from image.model import locations
 from storage.model.reserved import parts_of
-from tests.chassis.asgi_client import Answer
+from tests.atoll.web.asgi_client import Answer
 from tests.identity.identity_cloud import IdentityCloud, Person
 
 BINARY = {"Content-Type": "application/octet-stream"}

@@ -28,7 +28,7 @@ from net.api.octavia.declaration import SERVICE as OCTAVIA
 from net.declaration import SERVICE
 from net.facade import Net
 from net.protocol.networks import parse
-from tests.chassis.asgi_client import Answer, ask
+from tests.atoll.web.asgi_client import Answer, ask
 from tests.net.documents import CLOUD
 
 _PATHS = {

@@ -21,7 +21,7 @@ from storage.s3.encryption.keyring import Keyring
 from storage.s3.iam.principals import Principals
 from storage.s3.iam.store import DirectoryStore
 from storage.s3.settings import S3Settings
-from tests.chassis.asgi_client import ask
+from tests.atoll.web.asgi_client import ask
 from tests.compute.aws import PATIENCE_S
 from tests.compute.aws_iam import open_site
 

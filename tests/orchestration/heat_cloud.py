@@ -18,7 +18,7 @@ from image.declaration import SERVICE as IMAGE
 from net.declaration import SERVICE as NETWORK
 from orchestration.declaration import SERVICE as ORCHESTRATION
 from orchestration.facade import Orchestration
-from tests.chassis.asgi_client import Answer
+from tests.atoll.web.asgi_client import Answer
 from tests.compute.rigs import Tap
 from tests.compute.simulated_driver import SimulatedDriver as Guests
 from tests.identity.identity_cloud import IdentityCloud, Person, accounts_of, open_cloud

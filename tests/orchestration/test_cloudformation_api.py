@@ -14,7 +14,7 @@ from orchestration.engine.store import StoreClient
 from orchestration.resources.resource_type import StoreAnswer
 from orchestration.service import stacks as stored_stacks
 from orchestration.template.template import parse
-from tests.chassis.asgi_client import ask
+from tests.atoll.web.asgi_client import ask
 from tests.compute.aws_iam import allow
 from tests.orchestration.aws_stacks import body, ref, resource
 

@@ -14,7 +14,7 @@ import yaml
 
 from orchestration.resources.user_data import Part, combined, multipart, parts_of
 from orchestration.service import software
-from tests.chassis.asgi_client import ask
+from tests.atoll.web.asgi_client import ask
 from tests.orchestration.heat_cloud import Tenant
 from tests.orchestration.stack_driver import Stack, admin_of, hot, ref, resource
 

@@ -18,7 +18,7 @@ from net.plugins.interface import Site, load_plugin
 from net.protocol.host_names import SEGMENT
 from net.protocol.networks import Segment
 from orchestration.resources.registry import all_types
-from tests.chassis.asgi_client import ask
+from tests.atoll.web.asgi_client import ask
 from tests.compute.nova import no_tap, nova
 from tests.dashboard.dashboard_cloud import ALL_BUT_THE_STORE, dashboard_cloud
 from tests.net.documents import CLOUD, id_, lan

@@ -27,7 +27,7 @@ from storage.data_folder import StorageFolder
 from storage.placement.epochs import Epochs
 from storage.processes import doors
 from tests.atoll.oidc_provider import FakeProvider
-from tests.chassis.asgi_client import Answer
+from tests.atoll.web.asgi_client import Answer
 from tests.identity.identity_cloud import open_cloud
 
 FORM = {"content-type": "application/x-www-form-urlencoded"}

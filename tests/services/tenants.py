@@ -6,7 +6,7 @@ from typing import Any
 
 import trio
 
-from tests.chassis.asgi_client import ask
+from tests.atoll.web.asgi_client import ask
 from tests.compute.aws import PATIENCE_S, aws_cloud
 
 

@@ -7,7 +7,7 @@ import pytest
 import trio
 
 from atoll.registry import SERVICES, load
-from tests.chassis.asgi_client import ask
+from tests.atoll.web.asgi_client import ask
 from tests.services.tenants import two_tenants
 
 pytestmark = pytest.mark.slow

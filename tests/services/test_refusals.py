@@ -18,8 +18,8 @@ from atoll.roles import RoleContext
 from atoll.web import Route
 from atoll.world import real_world
 from identity.bootstrap import first_passwords, secret_of
-from tests.chassis.asgi_client import Answer, ask
-from tests.chassis.library.api import SERVICE as LIBRARY
+from tests.atoll.library.api import SERVICE as LIBRARY
+from tests.atoll.web.asgi_client import Answer, ask
 from tests.identity.identity_cloud import QUICK, TurnableClock
 from tests.services.refusals import (
     Ask,

@@ -14,7 +14,7 @@ from atoll.web import ServiceContext
 from atoll.world import real_world
 from image.declaration import SERVICE as IMAGES
 from storage.volume.keys import DataKeys
-from tests.chassis.asgi_client import Answer
+from tests.atoll.web.asgi_client import Answer
 from tests.identity.identity_cloud import IdentityCloud, Person, open_cloud
 from tests.volume.disk_rigs import new_id
 from tests.volume.simulated_driver import SimulatedDriver

@@ -7,7 +7,7 @@ from trio.testing import MockClock
 
 from atoll.aws.xml import parse
 from atoll.http import Limits
-from tests.storage.http.http_harness import connected
+from tests.atoll.http.http_harness import connected
 from tests.storage.s3.s3_harness import HOST, S3, Client
 
 LIMITS = Limits(stall_timeout_s=20)

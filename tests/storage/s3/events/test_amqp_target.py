@@ -12,7 +12,7 @@ from storage.s3.events.amqp import AmqpTarget
 from storage.s3.events.targets import make_target
 from storage.s3.events.task import ErrandFailedError
 from storage.s3.settings import check_targets
-from tests.chassis.rabbitmq import IS_INSTALLED, PASSWORD, USER, RabbitMQ, rabbitmq
+from tests.atoll.bus.rabbitmq import IS_INSTALLED, PASSWORD, USER, RabbitMQ, rabbitmq
 from tests.tiers import needs
 
 pytestmark = pytest.mark.slow
