@@ -1,5 +1,5 @@
 #!/bin/sh
-# Installs csi-sanity, Kubernetes and a container runtime into build/kubernetes, for tests/csi.
+# Installs csi-sanity, Kubernetes and a container runtime into build/kubernetes, for tests/storage/csi.
 # It needs micromamba, Go and apt-get; without them those tests are skipped.
 set -eu
 cd "$(dirname "$0")/../.."

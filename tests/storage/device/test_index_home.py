@@ -23,7 +23,7 @@ from storage.processes.bootstrap import prepare
 from storage.salvage_cli import device_group
 from storage.writer import process
 from storage.writer.writer import Writer
-from tests.storage.device.test_salvage import BODIES, WORLD, damaged_device, empty_device, readable
+from tests.storage.salvage.test_salvage import BODIES, WORLD, damaged_device, empty_device, readable
 from tests.storage.storage_samples import Samples
 
 pytestmark = pytest.mark.slow

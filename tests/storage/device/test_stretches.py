@@ -20,8 +20,8 @@ from storage.model.row import scan_rows, scan_rows_back
 from storage.model.seal import SEAL_SIZE_BYTES
 from storage.model.sums import RANGES_SIZE_BYTES, ring_key
 from storage.object.stretch import Agreed, Stretch, read_stretch
-from tests.storage.device.test_writer import HISTORY, Bench, play, records
 from tests.storage.storage_samples import ACCOUNT_HASH, CONTAINER_HASH, CONTAINER_ID, Samples, at
+from tests.storage.writer.test_writer import HISTORY, Bench, play, records
 
 ALL_RANGES = b"\xff" * RANGES_SIZE_BYTES
 FAR = 1 << 40

@@ -19,8 +19,8 @@ from storage.model.listing import Query
 from storage.model.reserved import parts_of
 from storage.proxy.engine import BytesBody
 from storage.proxy.manifest import Manifest
-from tests.storage.erasure.erasure_env import PLAIN
 from tests.storage.importer.migration import BUCKET, SOURCE_SECRET, Migration, foreign, migration
+from tests.storage.proxy.erasure.erasure_env import PLAIN
 from tests.storage.s3.s3_harness import Answer, ApiError
 from tests.storage.wrong_clocks import DAY_S, jump
 

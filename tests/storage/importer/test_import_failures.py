@@ -7,7 +7,7 @@ from storage.importer.copier import Copier
 from storage.importer.s3_source import S3Source
 from storage.model.errors import OutcomeUnknownError, PreconditionFailedError
 from storage.proxy.objects import grafts
-from tests.storage.keeper.test_failing_items import broken, failed_items
+from tests.storage.duties.test_failing_items import broken, failed_items
 
 
 async def check_import(both, item, failure):

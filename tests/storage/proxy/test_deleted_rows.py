@@ -17,7 +17,7 @@ from storage.model.version_rows import VersionQuery, list_versions, version_row_
 from storage.proxy.listings.listings import Owner, exact_counters
 from storage.replica.interface import ReplicaFailedError
 from tests.storage.container.listing_oracle import expected
-from tests.storage.keeper.test_ledger import made
+from tests.storage.ledger.test_ledger import made
 from tests.storage.memory_store import memory_store
 
 

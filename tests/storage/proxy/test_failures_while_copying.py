@@ -7,13 +7,13 @@ import pytest
 
 from atoll.world import DiskError
 from storage.model.errors import ObjectMissingError, PayloadLostError, StoreError, UnavailableError
-from tests.storage.composites.multipart_env import ACCOUNT, BUCKET, multipart_env
-from tests.storage.composites.test_multipart import WHOLE, fill
-from tests.storage.erasure.erasure_env import coded
-from tests.storage.erasure.reconstruction import Keeper
-from tests.storage.erasure.test_reconstructor import bring_back, places, pull
+from tests.storage.proxy.erasure.erasure_env import coded
 from tests.storage.proxy.moving_env import BIG, CONTAINER, moving
+from tests.storage.proxy.multipart.multipart_env import ACCOUNT, BUCKET, multipart_env
+from tests.storage.proxy.multipart.test_multipart import WHOLE, fill
 from tests.storage.proxy.test_transitions import sweep
+from tests.storage.reconstructor.reconstruction import Keeper
+from tests.storage.reconstructor.test_reconstructor import bring_back, places, pull
 from tests.storage.stored_payloads import lose
 
 pytestmark = pytest.mark.slow

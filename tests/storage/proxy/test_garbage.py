@@ -9,7 +9,7 @@ from atoll.aws import xml
 from storage.model.listing import Query
 from storage.model.paging import PagedRows
 from tests.garbage import left_in_cycles
-from tests.storage.erasure.erasure_env import coded, some_bytes
+from tests.storage.proxy.erasure.erasure_env import coded, some_bytes
 
 
 @pytest.mark.parametrize("size_bytes", [10, 100_000, 3_000_000])

@@ -13,8 +13,8 @@ from storage.replica import reads
 from storage.replica.fragment_upload import pack_fragment
 from storage.replica.local import LocalReplica
 from storage.writer.frame import FrameDecoder, frame, frame_before, split_frame
-from tests.storage.erasure.erasure_env import coded, some_bytes
 from tests.storage.memory_store import memory_store
+from tests.storage.proxy.erasure.erasure_env import coded, some_bytes
 from tests.storage.stored_payloads import packed
 
 KIB = 1024

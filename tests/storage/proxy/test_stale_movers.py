@@ -14,10 +14,10 @@ from storage.placement.voters import Placement, Way
 from storage.replica import reads
 from storage.replicator.handoff_return import HandoffReturn
 from storage.replicator.replicator import Replicator
-from tests.storage.erasure.reconstruction import Keeper
 from tests.storage.memory_store import build_ring
 from tests.storage.pauses import paused
 from tests.storage.proxy.moving_env import ACCOUNT, CONTAINER, PLAIN, moving
+from tests.storage.reconstructor.reconstruction import Keeper
 
 DATA = bytes(range(250)) * 8
 

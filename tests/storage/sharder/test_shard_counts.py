@@ -19,9 +19,9 @@ from storage.replica import reads
 from storage.replica.local import LocalReplica
 from storage.replicator import row_repair
 from storage.writer.recount import count_sums
-from tests.storage.keeper.test_ledger import fsck, ledger_of
-from tests.storage.keeper.test_row_repair import replicate
+from tests.storage.ledger.test_ledger import fsck, ledger_of
 from tests.storage.memory_store import memory_store
+from tests.storage.replicator.test_row_repair import replicate
 from tests.storage.sharder.shard_steps import current, put, run_sharder, split, start
 
 NAMES = "abcdefghijkl"

@@ -7,7 +7,7 @@ from storage.replica import reads
 from storage.s3.events.task import ErrandFailedError
 from storage.s3.replication.replicator import Replicator
 from storage.s3.replication.sending import Sender
-from tests.storage.keeper.test_failing_items import mover
+from tests.storage.duties.test_failing_items import mover
 from tests.storage.s3.replication.replication_steps import SETTINGS, replicate, rule, serve, settle
 from tests.storage.s3.s3_harness import s3_api
 

@@ -1,0 +1,45 @@
+"""When the keeper sweeps during a change of the rings."""
+
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import trio
+
+from storage.duties.duty import Budget, Duty
+from storage.placement.epochs import Epochs
+from storage.placement.rings_file import Stage
+from storage.reconstructor.duty import ReconstructionDuty
+from storage.settings import StorageSettings
+from tests.storage.proxy.erasure.erasure_env import coded, some_bytes
+from tests.storage.reconstructor.test_reconstructor import bring_back, places, pull
+
+
+async def test_a_leaving_device_returns_a_fragment_that_it_got_after_its_sweep(autojump_clock):
+    async with coded(devices=7) as store, trio.open_nursery() as nursery:
+        memory, own = store.memory, store.devices("o")
+        (leaving,) = memory.devices.keys() - set(own)
+        file = SimpleNamespace(stage=Stage.EMPTYING, epoch=1)
+        rings = SimpleNamespace(file=file, devices=memory.devices, leaving={leaving})
+        node = SimpleNamespace(
+            store=memory.store,
+            placement=memory.placement,
+            epochs=Epochs(),
+            devices={leaving: memory.devices[leaving]},
+            replicas=memory.voters.replicas,
+            follower=SimpleNamespace(rings=rings, shorten=lambda pause_s: min(pause_s, 5)),
+            peers=SimpleNamespace(known={}),
+        )
+        node.epochs.enter(1, 0)
+        clock = memory.world.clock
+        duty = Duty("reconstructor", clock, Budget(clock, 2**30))
+        reconstruction = ReconstructionDuty(memory.world, node, StorageSettings(), Mock(), duty)
+        nursery.start_soon(reconstruction._sweep)  # a repair that uses a handoff notes no debt
+        await trio.sleep(10)
+        pull(store, own[5])
+        record = await store.put("o", some_bytes(100_000))
+        assert places(store, record)[5] == [leaving]
+        await trio.sleep(60)
+        bring_back(store)
+        await trio.sleep(60)
+        assert places(store, record)[5] == [own[5]]
+        nursery.cancel_scope.cancel()
