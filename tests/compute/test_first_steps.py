@@ -61,17 +61,27 @@ class Shell:
 
 def have_rules_of_docker() -> None:
     """Have what Docker makes of a machine's firewall."""
+    subprocess.run(["iptables", "-w", "-F"], check=True)  # the tests of this file share a sandbox
+    subprocess.run(["iptables", "-w", "-X"], check=True)
     for rule in ("-N DOCKER-USER", "-A FORWARD -j DOCKER-USER", "-P FORWARD DROP"):
         subprocess.run(["iptables", "-w", *rule.split()], check=True)
 
 
 @pytest.mark.timing  # agents warn if the control process takes more than 10 s to start
+def test_a_new_cloud_starts_without_a_warning(cloud: RunningCloud) -> None:
+    have_rules_of_docker()
+    cloud.start(*FLAGS)
+    assert cloud.atoll("up", "--detach").returncode == 0
+    assert cloud.atoll("logs", "--level", "warning").stdout == ""
+    assert cloud.atoll("down").stdout == "stopped\n"
+    cloud.wait()
+
+
 def test_first_steps(cloud: RunningCloud, tmp_path: Path) -> None:
     have_rules_of_docker()
     before = traces()
     cloud.start(*FLAGS)
     shell = Shell(cloud.atoll("up", "--detach").stdout, cloud.folder.root, tmp_path)
-    assert cloud.atoll("logs", "--level", "warning").stdout == ""
     shell.run(shell.create)
     assert shell.inside("hostname") == "web\n"
     address = shell.inside("wget -qO- http://169.254.169.254/latest/meta-data/public-ipv4")
