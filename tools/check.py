@@ -6,6 +6,7 @@ tools/check.py all              every package
 """
 
 import os
+import re
 import subprocess
 import sys
 from collections.abc import Iterable
@@ -13,11 +14,8 @@ from pathlib import Path, PurePath
 
 ROOT = Path(__file__).parents[1]
 ALWAYS = "tests/project"
-FOLDERS = {
-    "all": ("tests",),
-    "atoll": ("tests/atoll", "tests/services"),
-}
-"""Packages whose tests are not simply in `tests/<package>`."""
+SERVICES = "tests/services"
+"""Tests of what all services have in common, which they get from `atoll`."""
 
 
 def git(*arguments: str) -> list[str]:
@@ -35,28 +33,41 @@ def changed_files() -> list[str]:
     return changed or git("diff", "--name-only", "HEAD~")
 
 
-def tests_of(path: str) -> tuple[str, ...]:
-    """Return the test folders that cover a package, a folder or a file."""
+def mirror_of(path: str) -> list[str]:
+    """Return the test folder that has the name of a path's subpackage, or else of its package."""
     parts = PurePath(path).parts
-    if parts[0] == "tests":
-        is_test = parts[-1].startswith("test_") or (ROOT / path).is_dir()
-        candidates = (path,) if is_test else ("/".join(parts[:-1][:2]),)
-    elif parts[0] == "storage" and parts[1:] and (ROOT / "tests/storage" / parts[1]).is_dir():
-        candidates = (f"tests/storage/{parts[1]}",)  # the whole store takes too long
-    else:
-        candidates = FOLDERS.get(parts[0], (f"tests/{parts[0]}",))
-    return tuple(candidate for candidate in candidates if (ROOT / candidate).exists())
+    if parts == ("all",):
+        return ["tests"]
+    if parts[0] != "tests":
+        folders = ("/".join(("tests", *parts[:depth])) for depth in (2, 1))
+        return [folder for folder in folders if (ROOT / folder).is_dir()][:1]
+    is_test = parts[-1].startswith("test_") or (ROOT / path).is_dir()
+    tests = path if is_test else "/".join(parts[:-1])  # a helper serves its folder
+    return [tests] if (ROOT / tests).exists() else []
 
 
-def select(paths: Iterable[str]) -> list[str]:
+def importers_of(paths: Iterable[str]) -> list[str]:
+    """Return the test files that import one of these modules by its name."""
+    modules = [path.removesuffix(".py").replace("/", ".") for path in paths if path.endswith(".py")]
+    if not modules:
+        return []
+    statement = re.compile(rf"^(from|import) ({'|'.join(map(re.escape, modules))})\s", re.MULTILINE)
+    files = (ROOT / "tests").rglob("test_*.py")
+    return [str(file.relative_to(ROOT)) for file in files if statement.search(file.read_text())]
+
+
+def select(paths: list[str]) -> list[str]:
     """Return the tests that cover these paths, none of them twice."""
-    tests = {PurePath(test) for path in paths for test in tests_of(path)} | {PurePath(ALWAYS)}
+    mirrors = [test for path in paths for test in mirror_of(path)]
+    if any(PurePath(path).parts[0] == "atoll" for path in paths):
+        mirrors.append(SERVICES)
+    tests = set(map(PurePath, (ALWAYS, *mirrors, *importers_of(paths))))
     return sorted(str(test) for test in tests if tests.isdisjoint(test.parents))
 
 
 def main(packages: list[str]) -> None:
     """Replace this process with pytest."""
-    if unknown := [package for package in packages if not tests_of(package)]:
+    if unknown := [package for package in packages if not mirror_of(package)]:
         sys.exit(f"check: no tests for {', '.join(unknown)}; name a package, such as compute")
     tests = select(packages or changed_files())
     print("check:", *tests, flush=True)
