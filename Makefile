@@ -6,7 +6,8 @@
 #   make check ARGS=compute                    the quick tests of a package
 #   make test-long JOBS=2                      two files at once
 #   make soak ARGS="--seed 2 --minutes 30"     another schedule and duration
-#   make test SANDBOX=COMMAND                  run the tests inside it, once all is installed (test-long too)
+#   make test ARGS=tests/net                   only these tests of the tier (test-full too)
+#   make test SANDBOX=COMMAND                  run the tests inside it, once all is installed (all tiers)
 
 BUILD_INPUTS := pyproject.toml setup.py constraints.txt tools/install.sh tools/uv.sh \
                 $(wildcard native/*.py native/src/*.[ch])
@@ -16,7 +17,7 @@ BIN := .venv/bin
 # Some machines forbid it; a cloud's processes would then all compile the same sources at each start.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help setup up down status compile wheel image install check test run-tests coverage test-long soak lint docs site bench clean
+.PHONY: help setup up down status compile wheel image install check test run-test test-full run-test-full record-costs coverage test-long soak lint docs site bench clean
 
 help:
 	@echo "make up       build what is missing, start a cloud, print how to use it"
@@ -27,9 +28,10 @@ help:
 	@echo "make wheel    a wheel in dist/, with that machine code"
 	@echo "make image    a container image of the store and its console, localhost/atoll"
 	@echo "make check    lint, and the quick tests of changed packages; under 2 minutes"
-	@echo "make test     build what is missing, run all checks and tests but the long ones"
-	@echo "make run-tests  the same tests, without the checks and without compiling"
-	@echo "make coverage branch coverage of these tests, in build/coverage"
+	@echo "make test     lint, and the tests that need no root, server or guest; under 10 minutes"
+	@echo "make test-full  the other tests, except the long ones; needs root, installs Debian packages"
+	@echo "make record-costs  write tests/costs.txt from the last run of these two"
+	@echo "make coverage branch coverage of these two, in build/coverage"
 	@echo "make test-long  clusters under faults, real guests, tempest and OpenTofu; takes hours, resumes"
 	@echo "make soak     five nodes with all features under faults, for an hour or more; needs root"
 	@echo "make lint     run the checks alone"
@@ -65,12 +67,22 @@ install: .venv/installed-test
 check: lint
 	@$(BIN)/python tools/check.py $(ARGS)
 
-# The tests do not wait for the compiler here; those that start a cloud do (tests/schedule.py).
 test: .venv/installed-test
-	@$(MAKE) --no-print-directory --jobs=4 .venv/compiled-for-tests lint run-tests
+	@$(MAKE) --no-print-directory --jobs=2 lint run-test
 
-run-tests: .venv-clients/installed build/tiny.qcow2
-	$(SANDBOX) tools/test.sh $(ARGS)
+run-test: .venv-clients/aws/pins.txt
+	$(SANDBOX) tools/test.sh test $(ARGS)
+
+# The tests do not wait for the compiler here; those that start a cloud do (tests/schedule.py).
+test-full: .venv/installed-test
+	@$(if $(ARGS),true,false) || [ "$$(id -u)" = 0 ] || { echo "make test-full needs root" >&2; exit 2; }
+	@$(MAKE) --no-print-directory --jobs=2 .venv/compiled-for-tests run-test-full
+
+run-test-full: .venv-clients/installed build/tiny.qcow2
+	$(SANDBOX) tools/test.sh test-full $(ARGS)
+
+record-costs: .venv/installed-test
+	@$(BIN)/python -m tests.cost_record
 
 coverage: .venv-clients/installed build/tiny.qcow2
 	$(SANDBOX) tools/coverage.sh $(ARGS)
@@ -119,7 +131,11 @@ clean:
 .venv/installed-run .venv/installed-check .venv/installed-test: .venv/installed-%: $(BUILD_INPUTS)
 	@PYTHON="$(PYTHON)" tools/install.sh $*
 
-# The S3 clients that tests drive.
+# The one client of `make test`.
+.venv-clients/aws/pins.txt: tools/clients/aws.txt | .venv/installed-test
+	@tools/clients.sh aws
+
+# The servers and clients of the other tiers.
 .venv-clients/installed: .venv/installed-test tools/clients.sh $(wildcard tools/clients/*.txt)
 	@tools/clients.sh
 

@@ -251,7 +251,7 @@ STAMP = ROOT / "atoll" / "compiled.stamp"
 INTERPRETED = "ATOLL_INTERPRETED"
 """An environment variable: if it is set and not empty, the sources are interpreted."""
 UNOPTIMIZED = "\nunoptimized"
-"""Ends the stamp of the build of `make test`, so that the next optimized build replaces it."""
+"""Ends the stamp of the build of `make test-full`, so that an optimized build replaces it."""
 
 
 def source_of(module: str) -> Path:

@@ -1,7 +1,7 @@
-"""Tells which files of tests cost the most: `pytest --costs 20` names the twenty dearest.
+"""Measures what tests cost: `pytest --costs 20` names the twenty most expensive files.
 
-The processor's time counts the test's own process, those that it started, and all that ended below
-them. The seconds include waiting. Fixtures count for the test that needed them first.
+The CPU time counts the test's own process, those that it started, and all that ended below them.
+The seconds include waiting. Fixtures count for the test that needed them first.
 """
 
 from __future__ import annotations
@@ -14,6 +14,8 @@ from pathlib import Path
 
 import pytest
 
+from tests import cost_record
+
 TICKS_PER_S = os.sysconf("SC_CLK_TCK")  # read now: some tests replace `os.sysconf`
 
 
@@ -23,12 +25,18 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         type=int,
         default=0,
         metavar="N",
-        help="at the end, name the N files whose tests took the most time",
+        help="at the end, name the N files whose tests took the most CPU time",
+    )
+    parser.addoption(
+        "--save-costs",
+        type=Path,
+        metavar="FILE",
+        help="unless the run is interrupted, save each test's cost as in tests/costs.txt",
     )
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.pluginmanager.register(_Costs(config.getoption("costs")))
+    config.pluginmanager.register(_Costs(config))
 
 
 def _cpu_s() -> float:
@@ -53,13 +61,17 @@ def _read(path: str) -> str:
 
 
 class _Costs:
-    """What each file of tests has cost so far."""
+    """What each test has cost so far."""
 
-    def __init__(self, named: int) -> None:
-        self._named = named
+    def __init__(self, config: pytest.Config) -> None:
+        self._config = config
         self._counted_s = _cpu_s()
-        self._seconds: dict[str, float] = defaultdict(float)
-        self._cpu_s: dict[str, float] = defaultdict(float)
+        self._seconds: dict[tuple[str, str, str], float] = defaultdict(float)
+        self._cpu_s: dict[tuple[str, str, str], float] = defaultdict(float)
+
+    def _costs(self) -> Iterator[cost_record.Cost]:
+        for key, seconds in self._seconds.items():
+            yield cost_record.Cost(*key, max(0, self._cpu_s[key]), seconds)
 
     def pytest_runtest_logstart(self) -> None:
         """Charge a test neither for the collection nor for a sandbox that ran before it."""
@@ -74,18 +86,17 @@ class _Costs:
         return report
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        file = report.nodeid.partition("::")[0]
-        self._seconds[file] += report.duration
-        self._cpu_s[file] += getattr(report, "cpu_s", 0)
+        key = *cost_record.function_of(report.nodeid), getattr(report, "deciding_marker", "")
+        self._seconds[key] += report.duration
+        self._cpu_s[key] += getattr(report, "cpu_s", 0)
+
+    def pytest_sessionfinish(self, exitstatus: int) -> None:
+        is_complete = exitstatus in (pytest.ExitCode.OK, pytest.ExitCode.TESTS_FAILED)
+        is_worker = hasattr(self._config, "workerinput")
+        if (path := self._config.getoption("save_costs")) and is_complete and not is_worker:
+            cost_record.write(path, self._costs())
 
     def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
-        if not self._named:
-            return
-        dearest = sorted(self._seconds, key=self._seconds.__getitem__, reverse=True)
-        terminalreporter.section(f"the {self._named} dearest of {len(dearest)} files")
-        terminalreporter.write_line("seconds  of CPU")
-        for file in dearest[: self._named]:
-            line = f"{self._seconds[file]:7.1f} {self._cpu_s[file]:7.1f}  {file}"
-            terminalreporter.write_line(line)
-        total = f"{sum(self._seconds.values()):7.1f} {sum(self._cpu_s.values()):7.1f}  all"
-        terminalreporter.write_line(total)
+        if count := self._config.getoption("costs"):
+            terminalreporter.section("the most expensive files")
+            terminalreporter.write_line("\n".join(cost_record.summary(self._costs(), count)))

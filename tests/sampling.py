@@ -1,4 +1,4 @@
-"""Lets `make test` run a sample of large sweeps; `make test-long` runs them whole.
+"""Lets CI run a sample of large sweeps; `make test-long` runs them whole.
 
     @pytest.mark.sample(seed=[0, 1])
     @pytest.mark.parametrize("seed", range(20))

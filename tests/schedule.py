@@ -1,10 +1,12 @@
-"""Orders the test files of `make test`, which compiles the data path while the first ones run.
+"""Orders the test files of a parallel run, and hands them to the workers.
 
-Files that start no process come first, since they run interpreted. Within each of the two groups
-the longest come first, so that no core is left with a long file at the end.
+The longest files come first, so that no core is left with a long file at the end. `make test-full`
+compiles the data path meanwhile, so it begins with the files that start no process, which run
+interpreted.
 """
 
 import fcntl
+from collections import Counter
 from collections.abc import Generator
 from contextlib import suppress
 from pathlib import Path
@@ -12,10 +14,13 @@ from pathlib import Path
 import pytest
 from xdist.scheduler import LoadFileScheduling
 
+from tests import cost_record
+
 ROOT = Path(__file__).parents[1]
 COMPILE_LOCK = ROOT / ".venv" / "compile.lock"
 """Held by the Makefile while it compiles."""
-LONGEST = Path(__file__).with_name("longest.txt")
+GUESSED_S = {"guest": 60, "process": 5, "slow": 1}
+"""The duration of a test that is not in tests/costs.txt, by its first marker of these."""
 TOGETHER = ("tests/project/",)
 """Folders whose files share something expensive, such as the parsed sources."""
 
@@ -30,17 +35,33 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--longest-first",
         action="store_true",
-        help="start with the files that need no compiled code, and with those of tests/longest.txt",
+        help="start with the files that took longest in tests/costs.txt",
     )
 
 
 @pytest.hookimpl(trylast=True)  # after tests are deselected
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    if not config.getoption("longest_first"):
-        return
-    ranks = {ROOT / name: rank for rank, name in enumerate(LONGEST.read_text().split())}
-    late = {item.path for item in items if item.get_closest_marker("process")}
-    items.sort(key=lambda item: (item.path in late, ranks.get(item.path, len(ranks)), item.path))
+    if config.getoption("longest_first"):
+        is_compiling = config.getoption("tier", None) == "test-full"
+        late = {item.path for item in items if is_compiling and item.get_closest_marker("process")}
+        seconds = expected_seconds(items, cost_record.read())
+        items.sort(key=lambda item: (item.path in late, -seconds[item.path], item.path))
+
+
+def expected_seconds(items: list[pytest.Item], costs: list[cost_record.Cost]) -> Counter[Path]:
+    """Return how long the selected tests of each file will take."""
+    recorded: Counter[tuple[str, str]] = Counter()
+    for cost in costs:
+        recorded[cost.file, cost.function] += cost.seconds
+    seconds: Counter[Path] = Counter()
+    for item in items:
+        if (function := cost_record.function_of(item.nodeid)) in recorded:
+            seconds[item.path] += recorded[function]
+            recorded[function] = 0  # it is the total of all cases
+        else:
+            guesses = (GUESSED_S[name] for name in GUESSED_S if item.get_closest_marker(name))
+            seconds[item.path] += next(guesses, 0.1)
+    return seconds
 
 
 class _FilesOrFolders(LoadFileScheduling):

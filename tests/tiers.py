@@ -1,11 +1,31 @@
-"""Sorts tests into tiers by what they need; see docs/dev/testing.md."""
+"""Sorts tests into tiers by what they need and what they cost; see docs/dev/testing.md.
+
+A test's tier depends only on its markers and on tests/costs.txt: never on the user, the machine or
+the other selected tests.
+"""
 
 import sys
-from collections.abc import Callable, Generator
+from collections import Counter
+from collections.abc import Callable, Generator, Iterable, Mapping
 from typing import Any, TypeVar
 
 import pytest
 
+from tests import cost_record
+
+BUDGET_CPU_S = 520
+"""For the tests of `make test`. Installation, mypy and collection take the rest of ten minutes."""
+NEEDS = {
+    "guest": "boot a guest",
+    "sandbox": "need root for a sandbox",
+    "root": "need root",
+    "browser": "need a browser",
+    "server": "need another project's server",
+    "timing": "must run alone",
+    "process": "start a cloud, a client or another program",
+}
+"""The markers that put a test into `make test-full`, and how the closing lines describe them."""
+REASONS = {**NEEDS, "cost": "are too expensive"}
 NEEDS_PROCESS = ("sandbox", "guest", "server", "browser")
 """Markers that imply `process`."""
 NOT_QUICK = ("process", "slow", "long")
@@ -16,6 +36,8 @@ Fixture = TypeVar("Fixture", bound=Callable[..., Any])
 
 def needs(*markers: str) -> Callable[[Fixture], Fixture]:
     """Give markers to every test that uses a fixture. Goes below `@pytest.fixture`."""
+    if "timing" in markers:
+        raise ValueError("mark the tests themselves: tools/test.sh searches their files for timing")
 
     def decorate(fixture: Fixture) -> Fixture:
         fixture.needs = markers
@@ -25,6 +47,16 @@ def needs(*markers: str) -> Callable[[Fixture], Fixture]:
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption(
+        "--tier",
+        choices=("test", "test-full"),
+        help="select the tests of this target of make",
+    )
+    parser.addoption(
+        "--left-out",
+        action="store_true",
+        help="with --tier: end by saying how many tests the other tiers have, and why",
+    )
     parser.addoption(
         "--quick",
         action="store_true",
@@ -38,6 +70,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    if tier := config.getoption("tier"):
+        config.pluginmanager.register(_Tier(tier))
     if config.getoption("quick"):
         config.pluginmanager.register(_Quick())
     if config.getoption("require_installed"):
@@ -50,6 +84,90 @@ def pytest_itemcollected(item: pytest.Function) -> None:
             item.add_marker(marker)
     if any(map(item.get_closest_marker, NEEDS_PROCESS)):
         item.add_marker("process")
+
+
+def deciding_marker(item: pytest.Item) -> str:
+    """Return the marker that decides a test's tier, or "" if its cost does."""
+    markers = {marker.name for marker in item.iter_markers()}
+    if "smoke" in markers:
+        if conflicts := markers & NEEDS.keys() - {"process"}:
+            raise pytest.UsageError(f"{item.nodeid} cannot be both smoke and {min(conflicts)}")
+        markers.discard("process")
+    return next((name for name in ("long", *NEEDS, "smoke") if name in markers), "")
+
+
+def affordable(costs: list[cost_record.Cost], budget_cpu_s: float) -> dict[tuple[str, str], bool]:
+    """Tell for each recorded function whether it fits the budget, which the cheapest fill first."""
+    spent_s = sum(cost.cpu_s for cost in costs if cost.marker == "smoke")
+    fits = {}
+    for cost in sorted((cost for cost in costs if not cost.marker), key=lambda cost: cost.cpu_s):
+        spent_s += cost.cpu_s
+        fits[cost.file, cost.function] = spent_s <= budget_cpu_s
+    return fits
+
+
+def tier_of(item: pytest.Item, fits: Mapping[tuple[str, str], bool]) -> tuple[str, str]:
+    """Return the target of make that runs a test, and for `test-full` a key of `REASONS`."""
+    marker = deciding_marker(item)
+    if marker == "long":
+        return "test-long", ""
+    if marker in NEEDS:
+        return "test-full", marker
+    looks_cheap = not item.get_closest_marker("slow")
+    if marker == "smoke" or fits.get(cost_record.function_of(item.nodeid), looks_cheap):
+        return "test", ""
+    return "test-full", "cost"
+
+
+@pytest.hookimpl(wrapper=True, trylast=True)  # innermost: before a sandbox sends the report
+def pytest_runtest_makereport(
+    item: pytest.Item,
+) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    report = yield
+    report.deciding_marker = deciding_marker(item)  # for tests/costs.py
+    return report
+
+
+def _deselect(
+    config: pytest.Config, items: list[pytest.Item], others: Iterable[pytest.Item]
+) -> None:
+    others = set(others)
+    config.hook.pytest_deselected(items=list(others))
+    items[:] = [item for item in items if item not in others]
+
+
+class _Tier:
+    """Selects the tests of one tier, and says at the end where the others run."""
+
+    def __init__(self, tier: str) -> None:
+        self._tier = tier
+        self._left_out: list[tuple[str, str]] = []
+
+    def pytest_collection_modifyitems(
+        self, config: pytest.Config, items: list[pytest.Item]
+    ) -> None:
+        fits = affordable(cost_record.read(), BUDGET_CPU_S)
+        tiers = {item: tier_of(item, fits) for item in items}
+        others = {item: tier for item, tier in tiers.items() if tier[0] != self._tier}
+        _deselect(config, items, others)
+        self._left_out = list(others.values())
+        if hasattr(config, "workeroutput"):  # with xdist, only the workers collect
+            config.workeroutput["left_out"] = self._left_out
+
+    @pytest.hookimpl(optionalhook=True)
+    def pytest_testnodedown(self, node: Any) -> None:
+        self._left_out = getattr(node, "workeroutput", {}).get("left_out", self._left_out)
+
+    def pytest_unconfigure(self, config: pytest.Config) -> None:
+        is_rerun = config.getoption("lf", False)  # it collects only what failed
+        if not config.getoption("left_out") or is_rerun or hasattr(config, "workeroutput"):
+            return
+        write = config.get_terminal_writer().line
+        for tier, count in sorted(Counter(tier for tier, _ in self._left_out).items()):
+            write(f"Left out: {count} tests that `make {tier}` runs.")
+            for reason, description in REASONS.items():
+                if count := self._left_out.count((tier, reason)):
+                    write(f"{count:8} {description}")
 
 
 class _Quick:
@@ -66,9 +184,8 @@ class _Quick:
     def pytest_collection_modifyitems(
         self, config: pytest.Config, items: list[pytest.Item]
     ) -> None:
-        others = {item for item in items if any(map(item.get_closest_marker, NOT_QUICK))}
-        config.hook.pytest_deselected(items=list(others))
-        items[:] = [item for item in items if item not in others]
+        others = (item for item in items if any(map(item.get_closest_marker, NOT_QUICK)))
+        _deselect(config, items, others)
 
     def pytest_runtest_logstart(self) -> None:
         self._started.clear()  # some libraries start one when they are imported

@@ -1,9 +1,10 @@
 #!/bin/sh
 # Installs the S3 clients that tests/clients/s3 drives, as their users have them, clients of NBD, the
 # RabbitMQ, PostgreSQL and MariaDB that tests start for themselves, Chromium for the dashboard, and
-# what hosts and guests made of namespaces need; `make test` calls it.
+# what hosts and guests made of namespaces need; `make test-full` calls it.
 #
-#   tools/clients.sh
+#   tools/clients.sh         everything
+#   tools/clients.sh aws     only this Python environment, which needs no root
 #
 # Programs come from the machine's packages (apt-get, as root or through sudo). Each file of
 # tools/clients/ pins the packages of one Python environment, .venv-clients/<name>: some clients
@@ -14,6 +15,23 @@ cd "$(dirname "$0")/.."
 . tools/uv.sh
 . tools/apt.sh
 say() { echo "clients: $*" >&2; }
+
+build() {
+    pins=tools/clients/$1.txt
+    environment=.venv-clients/$1
+    if ! cmp -s "$pins" "$environment/pins.txt"; then
+        say "building $environment"
+        rm -rf "$environment"
+        "$uv" venv --quiet --python .venv/bin/python "$environment"
+        install_into "$environment" --no-deps -r "$pins"
+    fi
+    cp "$pins" "$environment/pins.txt"
+}
+
+if [ $# != 0 ]; then
+    build "$1"
+    exit
+fi
 
 missing=
 for program in memcached s3cmd rclone restic s3fs fusermount rabbitmq-server; do
@@ -43,13 +61,6 @@ if [ -n "$missing" ]; then
 fi
 
 for pins in tools/clients/*.txt; do
-    environment=.venv-clients/$(basename "$pins" .txt)
-    if ! cmp -s "$pins" "$environment/pins.txt"; then
-        say "building $environment"
-        rm -rf "$environment"
-        "$uv" venv --quiet --python .venv/bin/python "$environment"
-        install_into "$environment" --no-deps -r "$pins"
-        cp "$pins" "$environment/pins.txt"
-    fi
+    build "$(basename "$pins" .txt)"
 done
 touch .venv-clients/installed

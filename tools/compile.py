@@ -20,7 +20,7 @@ OPTIMIZATION = "1"
 """Takes a third of the time of "3" and makes no slower a program; measured on GETs of 4 KiB."""
 
 UNOPTIMIZED_FLAGS = ["-O0", "-w", "-pipe"]
-"""For `make test`: the same C code compiles in half the time."""
+"""For `make test-full`: the same C code compiles in half the time."""
 
 CHECKS = ["--follow-imports=silent", "--ignore-missing-imports"]
 """The environment in which pip builds lacks what only other modules need."""

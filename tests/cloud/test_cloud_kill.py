@@ -22,6 +22,7 @@ CONTAINER = "kills"
 
 
 @pytest.mark.parametrize(("devices", "seed"), [(1, 1), pytest.param(3, 2, marks=pytest.mark.long)])
+@pytest.mark.smoke
 def test_acknowledged_writes_survive_kills(cloud: RunningCloud, devices: int, seed: int) -> None:
     random_ = random.Random(seed)
     flags = [

@@ -30,6 +30,7 @@ def keys_of(printed: str) -> dict[str, str]:
     return dict(line.split("=", 1) for line in printed.splitlines())
 
 
+@pytest.mark.smoke
 def test_one_bucket_has_two_doors(running: RunningCloud) -> None:
     s3 = s3_client(running, running.credentials())
     s3.create_bucket(Bucket="photos")

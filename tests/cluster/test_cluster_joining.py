@@ -69,6 +69,7 @@ def speak_tls(nodes: list[RunningCloud], folder: Path) -> None:
         )
 
 
+@pytest.mark.smoke
 def test_three_machines_become_one_cluster(nodes: list[RunningCloud], tmp_path: Path) -> None:
     speak_tls(nodes, tmp_path)
     first, *others = nodes

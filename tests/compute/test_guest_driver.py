@@ -116,7 +116,7 @@ async def test_guests_outlive_their_driver(rig: Rig) -> None:
         await driver.forget(one.id)
 
 
-@pytest.mark.sample(rig=["simulated"])  # test_first_steps.py boots the one guest of `make test`
+@pytest.mark.sample(rig=["simulated"])  # test_first_steps.py boots a guest in `make test-full`
 async def test_a_guest_that_has_booted_does_what_it_is_asked(rig: Rig) -> None:
     async with rig.open() as driver:
         first, second, port_id = rig.new_disk(boots=True), rig.new_disk(), new_id()

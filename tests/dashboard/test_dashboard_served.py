@@ -34,6 +34,7 @@ def cloud(tmp_path: Path) -> Iterator[RunningCloud]:
     assert cloud.surprises() == []
 
 
+@pytest.mark.smoke
 def test_objects_over_tls(cloud: RunningCloud, tmp_path: Path) -> None:
     (url,) = re.findall(r"^Dashboard +(https://\S+)$", cloud.screen, re.MULTILINE)
     browser = requests.Session()

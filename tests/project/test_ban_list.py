@@ -4,10 +4,13 @@ import ast
 from collections.abc import Iterator
 from dataclasses import dataclass
 from fnmatch import fnmatch
+from functools import cache
 
 import pytest
 
 from tests.project.source_tree import ROOT, Source, sources
+
+pytestmark = pytest.mark.smoke
 
 WORLD = "the World that is passed in"
 ROLE = "a role run by the supervisor"
@@ -217,12 +220,17 @@ def dotted_names(source: Source) -> Iterator[tuple[int, str]]:
                 yield node.lineno, ".".join([full[inner.id], *reversed(parts)])
 
 
+@cache
+def bans_of(name: str) -> list[Ban]:
+    return [ban for ban in BANS if ban.bans(name)]
+
+
 def banned_uses(source: Source) -> list[str]:
     """Return what a file uses that it may not, and the replacement."""
     found = set()
     for line, name in dotted_names(source):
-        for ban in BANS:
-            if ban.bans(name) and not any(fnmatch(source.name, one) for one in ban.allowed):
+        for ban in bans_of(name):
+            if not any(fnmatch(source.name, one) for one in ban.allowed):
                 found.add(f"{source.name}:{line} uses {ban.name}; use {ban.instead}")
     return sorted(found)
 
@@ -268,7 +276,8 @@ def test_modules_have_telling_names() -> None:
 
 def test_exceptions_are_needed() -> None:
     """An allowance that nobody uses any more goes."""
-    used = [(source.name, name) for source in sources() for _, name in dotted_names(source)]
+    names = ((source.name, name) for source in sources() for _, name in dotted_names(source))
+    used = [(file, name) for file, name in names if bans_of(name)]
     stale = [
         f"{ban.name} in {pattern}"
         for ban in BANS

@@ -6,8 +6,12 @@ import ast
 from collections.abc import Iterator
 from functools import cache
 
+import pytest
+
 from atoll.compiled import MODULES, source_of
 from tests.project.source_tree import ROOT, Source, sources
+
+pytestmark = pytest.mark.smoke
 
 OPEN_BASES = {"NamedTuple", "Protocol", "Enum", "IntEnum", "StrEnum", "TypedDict"}
 """Kinds of classes that stay Python's own, and so may have any heirs."""

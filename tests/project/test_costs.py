@@ -1,4 +1,4 @@
-"""The dearest files of tests are named, with what they took."""
+"""The most expensive test files are named, with what they took."""
 
 import subprocess
 import sys
@@ -18,8 +18,8 @@ def test_busy():
 """
 
 
-@pytest.mark.slow
-def test_the_dearest_files_are_named(tmp_path: Path) -> None:
+@pytest.mark.process
+def test_the_most_expensive_files_are_named(tmp_path: Path) -> None:
     for name, cpu_s in (("cheap", 0), ("dear", 0.2), ("dearest", 1)):
         (tmp_path / f"test_{name}.py").write_text(BUSY.format(cpu_s=cpu_s))
     plugins = ("-p", "tests.costs", "-p", "xdist")
@@ -32,7 +32,7 @@ def test_the_dearest_files_are_named(tmp_path: Path) -> None:
         check=True,
     )
     _, title, _, *named, total, _ = done.stdout[done.stdout.index("\n==") :].splitlines()
-    assert "the 2 dearest of 3 files" in title
-    rows = [line.split() for line in (*named, total)]
-    assert [name for _, _, name in rows] == ["test_dearest.py", "test_dear.py", "all"]
-    assert all(float(cpu_s) >= 0.2 for _, cpu_s, _ in rows)
+    assert "the most expensive files" in title
+    rows = [line.split(maxsplit=2) for line in (*named, total)]
+    assert [name for _, _, name in rows] == ["test_dearest.py", "test_dear.py", "all 3 files"]
+    assert all(float(cpu_s) >= 0.2 for cpu_s, _, _ in rows)

@@ -7,6 +7,8 @@ import pytest
 
 from tests.project.source_tree import LAYERS, ROOT, Source, imported_modules, sources
 
+pytestmark = pytest.mark.smoke
+
 # Layer → the layers it may import. Services reach the store through its front doors or its
 # service interface, and each other through theirs.
 BELOW = {

@@ -9,6 +9,8 @@ import pytest
 from atoll import registry
 from tests.project.source_tree import LAYERS, ROOT, Source, imported_modules, sources
 
+pytestmark = pytest.mark.smoke
+
 SERVICES = ("identity", "image", "volume", "net", "compute", "metering", "orchestration")
 PUBLIC = {"facade", "protocol", "errors", "settings", "defaults", "preflight", "bootstrap"}
 TOP_MODULES = PUBLIC | {"__init__", "declaration", "model", "cli", "teardown"}

@@ -3,7 +3,11 @@
 import ast
 from collections.abc import Iterator
 
+import pytest
+
 from tests.project.source_tree import LAYERS, ROOT, Source, sources
+
+pytestmark = pytest.mark.smoke
 
 FILE_LINES_MAX = 600
 FUNCTION_LINES_MAX = 70

@@ -4,8 +4,12 @@ import ast
 import re
 from collections import Counter
 
+import pytest
+
 from tests.project.source_tree import LAYERS, ROOT, sources
 from tests.project.test_service_shape import SERVICES, only_forwards
+
+pytestmark = pytest.mark.smoke
 
 RETIRED_MODULES = {
     "compute": """

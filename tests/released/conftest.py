@@ -13,12 +13,16 @@ HERE = Path(__file__).parent
 
 
 @pytest.fixture(
-    params=sorted(HERE.glob("8145d16/*.tar.xz")), ids=lambda path: path.parent.name + path.name
+    params=[
+        pytest.param("one", marks=pytest.mark.smoke),
+        # The nodes' ports are stored, and other tests' connections could have them.
+        pytest.param("four", marks=pytest.mark.sandbox),
+    ]
 )
 @needs("process")
 def released(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[RunningCloud]:
     """A running cloud of today on a data folder of then: one node, or four."""
-    cloud = RunningCloud(unpack(request.param, tmp_path))
+    cloud = RunningCloud(unpack(HERE / "8145d16" / f"{request.param}.tar.xz", tmp_path))
     try:
         assert cloud.try_to_start(*FLAGS), cloud.errors[-4000:]
         yield cloud

@@ -12,6 +12,5 @@ from tests.released.stored import check
 
 
 @pytest.mark.slow
-@pytest.mark.sandbox  # the nodes' ports are stored, and other tests' connections could have them
 def test_all_that_was_stored_is_there(released: RunningCloud) -> None:
     check(released, json.loads((released.folder.root / "facts.json").read_text()))

@@ -121,6 +121,7 @@ async def test_a_copy_of_a_servers_own_volume_becomes_an_image(cloud: Cinder) ->
     assert not await volumes.images.existing([orphan_id])
 
 
+@pytest.mark.process
 async def test_the_agent_takes_nobodys_word_for_an_image(cloud: Cinder, tmp_path: Path) -> None:
     context, scratch = cloud.context, tmp_path / "scratch"
     imaging = ImageTransfers(cloud.driver, context.bus, context.store, scratch, real_world())
@@ -166,6 +167,7 @@ async def test_bytes_from_outside_the_store_must_have_their_hash(cloud: Cinder) 
 
 
 @pytest.mark.sandbox
+@pytest.mark.process
 async def test_a_conversion_sees_its_folder_alone(tmp_path: Path) -> None:
     (folder := tmp_path / "job").mkdir()
     await run_confined("sh", "-c", "ls / > seen", folder=folder, size_bytes_max=MIB)

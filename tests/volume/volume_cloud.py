@@ -29,23 +29,23 @@ class VolumeCloud(RunningCloud):
             "identity": {"methods": ["password"], "password": password},
             "scope": {"project": {**admin, "name": "demo"}},
         }
-        self._headers = {"content-type": "application/json", "openstack-api-version": "volume 3.66"}
+        self.headers = {"content-type": "application/json", "openstack-api-version": "volume 3.66"}
         url, body = f"{variables['OS_AUTH_URL']}/auth/tokens", json.dumps({"auth": auth}).encode()
-        with urlopen(Request(url, body, self._headers), timeout=PATIENCE_S) as answer:
-            self._headers["x-auth-token"] = answer.headers["x-subject-token"]
+        with urlopen(Request(url, body, self.headers), timeout=PATIENCE_S) as answer:
+            self.headers["x-auth-token"] = answer.headers["x-subject-token"]
             catalog = json.load(answer)["token"]["catalog"]
-        self._urls = {one["type"]: one["endpoints"][0]["url"] for one in catalog}
+        self.urls = {one["type"]: one["endpoints"][0]["url"] for one in catalog}
 
     def do(self, method: str, path: str, body: object = None, kind: str = "block-storage") -> Any:
         """Return the answer's only member, or all of it."""
-        headers = dict(self._headers)
+        headers = dict(self.headers)
         if isinstance(body, bytes):
             headers["content-type"] = "application/octet-stream"
         data = body if isinstance(body, bytes | None) else json.dumps(body).encode()
-        request = Request(f"{self._urls[kind]}/{path}", data, headers, method=method)
+        request = Request(f"{self.urls[kind]}/{path}", data, headers, method=method)
         with urlopen(request, timeout=PATIENCE_S) as answer:
             body = json.loads(answer.read() or "{}")
-        return next(iter(body.values())) if len(body) == 1 else body
+        return next(iter(body.values())) if isinstance(body, dict) and len(body) == 1 else body
 
     def image(self, content: bytes) -> str:
         asked = {

@@ -65,6 +65,7 @@ def check(seed: int) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", FIXED)
+@pytest.mark.smoke
 def test_every_promise_is_kept(seed: int) -> None:
     check(seed)
 
