@@ -5,9 +5,14 @@ set -eu
 cd "$(dirname "$0")/../.."
 folder=$PWD/build/kubernetes
 
+say() { echo "kubernetes: $*" >&2; }
+# shellcheck source=tools/apt.sh
+. tools/apt.sh
+[ -x /usr/sbin/mkfs.xfs ] || apt_install xfsprogs # the driver's default file system
+
 [ ! -x "$folder/bin/csi-sanity" ] || exit 0
 for program in micromamba go apt-get; do
-    command -v $program >/dev/null || { echo "kubernetes: not installed, $program is missing" >&2; exit 0; }
+    command -v $program >/dev/null || { say "not installed, $program is missing"; exit 0; }
 done
 [ -x "$folder/conda/bin/kubelet" ] || micromamba create -y -q -p "$folder/conda" -c conda-forge \
     kubernetes-server=1.34.3 kubernetes-node=1.34.3 kubernetes-client=1.34.3 etcd

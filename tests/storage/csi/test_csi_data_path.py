@@ -7,7 +7,10 @@ from pathlib import Path
 
 import grpc
 import pytest
+import trio
 
+from atoll.world import real_world
+from storage.volume.client import VolumeClient
 from tests.cloud.volume_commands import run, volume
 from tests.conformance import faulty_fuse
 from tests.conformance.blocks import Blocks
@@ -70,6 +73,17 @@ def test_a_read_only_mount_keeps_its_restrictions(host):
         flags = os.statvfs(host.mount("restricted", capability, readonly=is_read_only)).f_flag
         host.unmount("restricted")
         assert flags & (restrictions | os.ST_RDONLY) == restrictions | is_read_only
+
+
+def test_no_command_line_shows_the_secret_export_name(host, store):
+    host.create("secret", 4 * MIB)
+    host.mount("secret", BLOCK)
+    client = VolumeClient(real_world().network, store.storage.root, "k8s")
+    (attachment,) = trio.run(client.get, "secret").attachments
+    commands = run("ps", "-ewwo", "args")
+    host.unmount("secret")
+    assert "nbdfuse" in commands
+    assert attachment.export.rpartition(":")[2] not in commands
 
 
 def test_a_failed_stage_leaves_nothing(host):
