@@ -2,7 +2,7 @@
 
 Run it with a release's Python to write agents.json into that release's folder:
 
-    cd tests/released; ../../build/8d4f489d/.venv/bin/python agent_schemas.py 8d4f489d
+    cd tests/released; ../../build/d155c9b8/.venv/bin/python agent_schemas.py d155c9b8
 """
 
 import json

@@ -1,4 +1,4 @@
-"""What a cluster of 0.3.0 was made to store, and how it is found again.
+"""What a cluster of 0.3.0 or later was made to store, and how it is found again.
 
 The folder "data" has four nodes. "remote" is a second cloud: the source of its imports and the
 target of its off-site backups. Its address is stored, so both run in a sandbox.

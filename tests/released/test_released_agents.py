@@ -34,6 +34,7 @@ ADDED = {
         *ENCRYPTION,
     },
     "8d4f489d": ENCRYPTION,
+    "d155c9b8": set(),
 }
 """The optional fields that each release lacks. Agents refuse unknown fields, so list a field of a
 document or answer only once control omits it for agents that do not announce it."""

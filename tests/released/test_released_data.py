@@ -1,4 +1,4 @@
-"""A cluster of 0.3.0, which was killed, opens whole in this version."""
+"""Clusters of 0.3.0 and 0.4.0, which were killed, open whole in this version."""
 
 import json
 import shutil
@@ -7,15 +7,15 @@ from pathlib import Path
 import pytest
 
 from tests.cloud.running_cloud import RunningCloud, wait_for
-from tests.released import stored, stored_cluster
+from tests.released import stored, stored_cluster, stored_formats
 from tests.released.stored_cluster import IMPORTS, WRITES, atoll, check_volume
 
 pytestmark = pytest.mark.sandbox
 
 
-@pytest.fixture(scope="module")
-def folder(tmp_path_factory):
-    archive = Path(__file__).with_name("8d4f489d") / "cluster.tar.xz"
+@pytest.fixture(scope="module", params=["8d4f489d", "d155c9b8"])
+def folder(request, tmp_path_factory):
+    archive = Path(__file__).with_name(request.param) / "cluster.tar.xz"
     return stored.unpack(archive, tmp_path_factory.mktemp("old"))
 
 
@@ -41,6 +41,8 @@ def test_the_key_backup(folder):
 
 def test_shards_tiers_and_users(cloud, facts):
     stored_cluster.check_objects(cloud, facts)
+    if "formats" in facts:
+        stored_formats.check_objects(cloud, facts["formats"])
 
 
 def test_the_commit_log(cloud):
@@ -54,6 +56,8 @@ def test_a_volume_its_snapshot_and_its_backups(cloud, facts):
     check_volume(cloud, "disk", WRITES)
     for name in ("disk@half", "near", "far"):
         check_volume(cloud, name, WRITES[:20])
+    if "formats" in facts:
+        stored_formats.check_volumes(cloud)
 
 
 def test_imports_continue(cloud, facts):
@@ -64,3 +68,10 @@ def test_imports_continue(cloud, facts):
         atoll(cloud, "import", "run", name)
         atoll(cloud, "import", "finish", name)
     stored_cluster.check_imports(cloud, facts)
+
+
+def test_a_standby_site_goes_on_following(tmp_path):
+    folder = stored.unpack(Path(__file__).with_name("d155c9b8") / "sites.tar.xz", tmp_path)
+    with stored_formats.running_sites(folder) as sites:
+        stored_formats.check_sites(*sites, json.loads((folder / "facts.json").read_text()))
+    assert [surprise for site in sites for surprise in site.surprises()] == []

@@ -11,7 +11,7 @@ import pytest
 from tests.released.public_names import members
 
 
-@pytest.fixture(params=["df910c93", "8d4f489d"])
+@pytest.fixture(params=["df910c93", "8d4f489d", "d155c9b8"])
 def frozen(request):
     """The folder of a release."""
     return Path(__file__).with_name(request.param)

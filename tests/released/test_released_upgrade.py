@@ -24,6 +24,7 @@ PROGRAMS = {name: [str(BUILDS / commit / ".venv/bin/atoll")] for name, commit in
 IS_BUILT = all(Path(program).exists() for (program,) in PROGRAMS.values())
 ISSUER = "https://localhost"
 NEEDS_CURRENT = "need Atoll 0.4.0"
+LACKS_FEATURES = "uses features that Atoll 0.4.0 lacks"
 
 pytestmark = [
     pytest.mark.long,
@@ -86,7 +87,7 @@ def check_cannot_start(node, release, flags):
     node.program = PROGRAMS[release]
     assert not node.try_to_start(*flags)
     assert node.wait() != 0
-    assert NEEDS_CURRENT in node.errors.splitlines()[-1]
+    assert (LACKS_FEATURES if release == "0.4.0" else NEEDS_CURRENT) in node.errors.splitlines()[-1]
 
 
 def test_a_new_cluster_refuses_older_nodes(nodes):
@@ -129,21 +130,22 @@ def test_data_of_the_previous_release_keeps_an_older_node_out(nodes, title, tmp_
     assert first.surprises() == []
 
 
+@pytest.mark.parametrize("release", ["0.3.0", "0.4.0"])
 @pytest.mark.parametrize("size", [("--devices", "3"), ("--nodes", "3")], ids=["one", "three"])
-def test_a_machine_returns_with_what_the_new_release_wrote(nodes, size):
+def test_a_machine_returns_with_what_the_new_release_wrote(nodes, size, release):
     node, flags = nodes[0], (*stored.FLAGS, "--workers", "1")
-    node.program = PROGRAMS["0.3.0"]
+    node.program = PROGRAMS[release]
     node.start(*flags, *POLICIES, *size)
     node.program = ATOLL
     assert "no migration prevents" in run(node, "upgrade", "check")
-    wait_for(lambda: "runs 0.3.0; upgrade it first" in run(node, "upgrade", "finish", status=2))
+    wait_for(lambda: f"runs {release}" in run(node, "upgrade", "finish", status=2))
     switch(node, ATOLL, flags)
     facts = stored.store(node)
-    switch(node, PROGRAMS["0.3.0"], flags)
+    switch(node, PROGRAMS[release], flags)
     stored.check(node, facts)
     switch(node, ATOLL, flags)
     finish(node)
-    check_cannot_start(node, "0.3.0", flags)
+    check_cannot_start(node, release, flags)
     node.program = ATOLL
     node.start(*flags)
     stored.check(node, facts)

@@ -18,10 +18,10 @@ import pytest
 from tests.cloud.running_cloud import RunningCloud
 from tests.compute.real_cloud import FLAGS
 from tests.compute.real_user import GLANCE, NOVA, until
-from tests.released import inventory, stored, stored_cluster
+from tests.released import inventory, stored, stored_cluster, stored_formats
 
 HERE = Path(__file__).parent
-BUILD = HERE.parents[1] / "build" / "8d4f489d"
+BUILD = HERE.parents[1] / "build" / "d155c9b8"
 PROGRAM = [str(BUILD / ".venv" / "bin" / "atoll")]
 # Under faketime 0.9.10, Python's own sleep fails with EINVAL.
 SLEEP = "import select, time; time.sleep = lambda seconds: select.select([], [], [], seconds)"
@@ -107,7 +107,15 @@ def freeze(folder, facts):
 def test_cluster(tmp_path):
     (folder := tmp_path / "cluster").mkdir()
     with stored_cluster.running(folder, *stored_cluster.SHAPE, program=PROGRAM) as clouds:
-        facts = stored_cluster.fill(*clouds)
+        facts = {"formats": stored_formats.fill(clouds[0]), **stored_cluster.fill(*clouds)}
+    freeze(folder, facts)
+
+
+@pytest.mark.sandbox
+def test_sites(tmp_path):
+    (folder := tmp_path / "sites").mkdir()
+    with stored_formats.running_sites(folder, PROGRAM) as sites:
+        facts = stored_formats.fill_sites(*sites)
     freeze(folder, facts)
 
 
