@@ -14,7 +14,7 @@ from urllib.parse import quote, urlsplit
 from zlib import crc32
 
 from atoll.http.client import Body, HttpAnswer, HttpClient, HttpFailedError
-from atoll.world import World, wall_s
+from atoll.world import World
 from storage.model.container import ContainerRecord
 from storage.model.errors import ObjectMissingError, PayloadLostError, SealedError
 from storage.model.event import Event
@@ -126,7 +126,7 @@ class Synchronizer:
         if record is None or record.container_id != now.id:
             return
         # The other cluster would refuse an expired object, and keep an older one.
-        if not record.is_data or record.is_expired(wall_s(self._world.clock)):
+        if not record.is_data or record.is_expired(self._engine.time.confirmed_s()):
             await remote.ask("DELETE", name, {"x-timestamp": moment_of(record)})
             return
         moment = moment_of(record)

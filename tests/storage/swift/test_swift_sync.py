@@ -20,6 +20,7 @@ from storage.swift.sync.realms import Realms, RealmsFileError, sign
 from storage.swift.sync.sending import Synchronizer
 from tests.storage.swift.swift_harness import Client, Swift, swift_api
 from tests.storage.swift.swift_oracle import ContainerSyncRealms
+from tests.storage.wrong_clocks import DAY_S, add_peer, jump
 
 REALMS = """
 [realm1]
@@ -104,6 +105,7 @@ class Pair:
             lambda name, count: None,
             age_s_max=3600,
             backlog_max=100,
+            time=memory.store.time,
         )
         async with trio.open_nursery() as nursery:
             nursery.start_soon(delivery.run, 0.5)
@@ -198,6 +200,18 @@ async def test_an_expired_object_counts_as_deleted(pair: Pair, autojump_clock: A
     await pair.settle(1)
     assert (await two("GET", "d")).lines == ["later"]
     assert (await two("GET", "d", "replaced")).status == 404
+
+
+async def test_one_fast_clock_deletes_no_copy(pair: Pair, autojump_clock: Autojump) -> None:
+    memory = pair.swift.memory
+    await pair.one("PUT", "c", "o", body=b"old")
+    await pair.settle()
+    await pair.one("PUT", "c", "o", body=b"new", x_delete_after="3600")
+    add_peer(memory.store.time, memory.world.clock)
+    jump(memory.world.clock, DAY_S)
+    await pair.settle(1)
+    jump(memory.world.clock, -DAY_S)
+    assert (await pair.two("GET", "d", "o")).status == 200
 
 
 async def test_what_was_there_before_is_sent(pair: Pair, autojump_clock: Autojump) -> None:
