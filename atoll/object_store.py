@@ -280,14 +280,16 @@ class ObjectStore(Protocol):
 async def confirmed_time_s(store: ObjectStore, clock: Clock) -> float:
     """Return the time by which a service may delete what has expired; see `ClusterTime`.
 
-    A single node has only its own clock, so its store is not opened.
+    It is never ahead of this node's clock, which has dated the service's rows. A single node has
+    only that clock, so its store is not opened.
 
     Raises:
         UnavailableError: the store cannot be opened.
     """
     if not await store.has_several_nodes():
         return wall_s(clock)
-    return (await store.service("clock").cluster_time()).confirmed_s()
+    time = await store.service("clock").cluster_time()
+    return min(wall_s(clock), time.confirmed_s())
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

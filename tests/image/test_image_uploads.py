@@ -209,3 +209,13 @@ async def test_one_fast_clock_keeps_uploaded_parts(cloud, guest, monkeypatch):
     await data.clean()
     cloud.clock.ahead_s = 0
     assert (await guest.get(image["self"]))["status"] == "uploading"
+
+
+async def test_one_slow_clock_keeps_the_parts_that_it_has_dated(cloud, guest, monkeypatch):
+    data = cloud.apps["image"].state.data
+    add_peer_to_cloud(data.store, cloud.clock, monkeypatch, peers=2, peers_ahead_s=8 * 86_400)
+    image = await create(guest)
+    await guest.do("POST", f"{image['self']}/parts", {"size": len(DATA)}, 200)
+    assert (await upload(guest, image, DATA, "parts/1")).status == 204
+    await data.clean()
+    assert (await guest.get(image["self"]))["status"] == "uploading"

@@ -15,10 +15,13 @@ def add_peer(time, clock):
     time._peers = lambda: [offset_s]
 
 
-def add_peer_to_cloud(store, clock, monkeypatch):
+def add_peer_to_cloud(store, clock, monkeypatch, peers=1, peers_ahead_s=0):
     """Do the same for the object store of a cloud's services."""
 
-    time = ClusterTime(clock, lambda: [wall_s(real_world().clock) - clock.monotonic_s()])
+    def offsets():
+        return [wall_s(real_world().clock) + peers_ahead_s - clock.monotonic_s()] * peers
+
+    time = ClusterTime(clock, offsets)
     monkeypatch.setattr(store, "has_several_nodes", AsyncMock(return_value=True))
     monkeypatch.setattr(StoredAccount, "cluster_time", AsyncMock(return_value=time))
 
