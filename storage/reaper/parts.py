@@ -166,7 +166,10 @@ class PartSweeper:
         return removed, len(entries) < TIER_OBJECTS_PER_ROUND
 
     def _is_old(self, upload_id: str) -> bool:
-        return self._store.time.is_older(initiated_ms(upload_id) / 1000, self._age_s_min)
+        time = self._store.time
+        if not time.confirmed_s():
+            return False  # this node's clock alone would decide whether the object has expired
+        return time.is_older(initiated_ms(upload_id) / 1000, self._age_s_min)
 
     def _next_container(self) -> ContainerRecord | None:
         """Return the next hidden container, or None if this round's share has none.

@@ -6,11 +6,12 @@ from functools import partial
 import pytest
 import trio
 
+from atoll.world import wall_s
 from atoll.world.simulated import SimulatedClock
 from storage.model.errors import OutcomeUnknownError, UnavailableError
 from storage.model.reserved import uploads_of
 from storage.model.timestamp import HybridClock, process_id
-from storage.proxy.engine import Versioning
+from storage.proxy.engine import Attributes, Versioning
 from storage.proxy.multipart.errors import NoSuchUploadError
 from storage.proxy.settings import EngineSettings
 from storage.proxy.store import Store
@@ -158,4 +159,23 @@ async def test_an_abort_waits_for_a_running_completion_after_a_jump_of_the_clock
             jump(env.memory.world.clock, DAY_S)
             with trio.move_on_after(5):
                 await env.multipart.abort(env.bucket, "o", upload.id)
+        assert await env.get("o") == b"data"
+
+
+async def test_a_node_that_hears_no_other_spares_the_parts_of_what_it_takes_for_expired(
+    autojump_clock,
+):
+    async with multipart_env() as env:
+        memory, clock = env.memory, env.memory.world.clock
+        expiry = {"x-delete-at": str(int(wall_s(clock)) + DAY_S)}
+        upload = await env.multipart.create(env.bucket, "o", Attributes("", {}, expiry))
+        await env.complete(upload, [await env.part(upload, 1, b"data")])
+        indexes = {number: device.index for number, device in memory.devices.items()}
+        sweeper = PartSweeper(memory.world, env.store, env.placement, indexes, 7200)
+        env.store.time._peers = lambda: [None]
+        jump(clock, 2 * DAY_S)
+        await trio.sleep(7201)
+        for _ in range(20):
+            await sweeper.run_once()
+        jump(clock, -2 * DAY_S)
         assert await env.get("o") == b"data"
