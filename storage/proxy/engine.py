@@ -301,12 +301,16 @@ class Engine(Protocol):
         """
 
     async def update_container(
-        self, account: str, container: str, values: Mapping[str, str]
+        self,
+        account: str,
+        container: str,
+        values: Mapping[str, str],
+        only_if: ContainerCondition | None = None,
     ) -> None:
         """Merge metadata into a container. An empty value removes its name.
 
         Raises:
-            ContainerMissingError: there is none.
+            ContainerMissingError: there is none, or `only_if` refused its current record.
         """
 
     async def delete_container(

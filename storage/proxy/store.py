@@ -206,10 +206,14 @@ class Store:
         return await self.containers.create(account, container, values, policy)
 
     async def update_container(
-        self, account: str, container: str, values: Mapping[str, str]
+        self,
+        account: str,
+        container: str,
+        values: Mapping[str, str],
+        only_if: ContainerCondition | None = None,
     ) -> None:
         await self.check_writable(account)
-        await self.containers.update(account, container, values)
+        await self.containers.update(account, container, values, only_if)
 
     async def delete_container(
         self, account: str, container: str, only_if: ContainerCondition | None = None

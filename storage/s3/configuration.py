@@ -13,7 +13,12 @@ from typing import Final, TypeVar, cast
 
 from atoll.log import get_logger
 from storage.model.container import ContainerRecord
-from storage.model.errors import ObjectMissingError, PreconditionFailedError, UnavailableError
+from storage.model.errors import (
+    ContainerMissingError,
+    ObjectMissingError,
+    PreconditionFailedError,
+    UnavailableError,
+)
 from storage.model.object import ObjectRecord
 from storage.model.reserved import configuration_of
 from storage.model.sites import require_writable
@@ -159,16 +164,19 @@ class Configurations:
     async def _delete_unchanged(
         self, bucket: ContainerRecord, container: ContainerRecord, document: ObjectRecord
     ) -> bool:
-        """Delete a document unless it was replaced; return whether none is left."""
-        kind = document.name
-        await self._engine.update_container(bucket.account, bucket.name, {POINTER + kind: ""})
+        """Delete a document unless the bucket points to another one; return whether it did."""
+        kind, pointers = document.name, (document.write_id.hex(), "")
+
+        def is_unchanged(current: ContainerRecord) -> bool:
+            return pointer_of(current, kind) in pointers
+
         try:
-            await self._engine.delete_object(container, kind, if_unchanged(document.write_id))
-        except (PreconditionFailedError, ObjectMissingError):
-            current = await self._engine.object(container, kind)
-            if current is not None:
-                await self._point(bucket, kind, current)
-                return False
+            await self._engine.update_container(
+                bucket.account, bucket.name, {POINTER + kind: ""}, is_unchanged
+            )
+        except ContainerMissingError:
+            return False
+        await delete_if_unchanged(self._engine, container, kind, document.write_id)
         return True
 
     async def _point(self, bucket: ContainerRecord, kind: str, document: ObjectRecord) -> None:

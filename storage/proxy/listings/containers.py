@@ -201,14 +201,20 @@ class Containers:
                 await self._let_leases_run_out(name_hash)
         return held is None or not held.alive or held.created in drawn
 
-    async def update(self, account: str, container: str, values: Mapping[str, str]) -> None:
-        """Merge metadata into a container."""
+    async def update(
+        self,
+        account: str,
+        container: str,
+        values: Mapping[str, str],
+        only_if: ContainerCondition | None = None,
+    ) -> None:
+        """Merge metadata into a container; see `Engine.update_container`."""
         name_hash = self._hasher(account, container)
 
         async def change(
             held: ContainerRecord | None, now: Timestamp, _: Sequence[int]
         ) -> ContainerRecord:
-            if held is None or not held.alive:
+            if held is None or not held.alive or (only_if is not None and not only_if(held)):
                 raise ContainerMissingError(container)
             return _described(held, values, now)
 

@@ -217,14 +217,19 @@ async def test_one_api_serves_until_the_upgrade_is_finished(bucket, monkeypatch)
     assert await bucket.served() == {"s3 object"}
 
 
-async def test_a_revocation_keeps_a_policy_that_was_stored_meanwhile(bucket, monkeypatch):
+async def test_a_revocation_never_suspends_a_policy_that_was_stored_meanwhile(bucket, monkeypatch):
     await set_policy(bucket.owner, READ)
-    delete = bucket.store.delete_object
+    update, is_stored, policies = bucket.store.update_container, False, []
 
-    async def delete_late(*arguments, **options):
-        await set_policy(bucket.owner, KEEP, READ)
-        return await delete(*arguments, **options)
+    async def update_late(*arguments, **options):
+        nonlocal is_stored
+        if not is_stored:
+            is_stored = True
+            await set_policy(bucket.owner, KEEP, READ)
+        await update(*arguments, **options)
+        policies.append(await bucket.statements())  # the node may stop after any step
 
-    monkeypatch.setattr(bucket.store, "delete_object", delete_late)
+    monkeypatch.setattr(bucket.store, "update_container", update_late)
     assert await bucket.set_readers("") == 204
+    assert [] not in policies
     assert [statement["Sid"] for statement in await bucket.statements()] == ["Keep"]
