@@ -29,7 +29,6 @@ from storage.s3.access.publication import (
     is_public_entry,
     missing_statements,
     parse_document,
-    public_statement,
     published_by,
     with_statements,
     with_swift_grants,
@@ -55,14 +54,9 @@ class Publisher:
         self._configurations = configurations
 
     async def policy(self, bucket: ContainerRecord) -> bytes | None:
-        """Return the policy that clients see: the stored one, and the ACLs' public grants.
-
-        S3's own ACL appears only if there is no policy, which tools would report as "private".
-        """
+        """Return the policy that clients see: the stored one, and Swift's public grants."""
         document = await self._configurations.get(bucket, POLICY, bytes)
         statements = missing_statements(document, bucket.name, bucket.values.get(READ_ACL, ""))
-        if document is None and _permits_everybody(bucket_acl(bucket), Permission.READ):
-            statements[LISTINGS] = public_statement(bucket.name, LISTINGS)
         return with_statements(document, statements.values())
 
     async def put_policy(self, bucket: ContainerRecord, document: bytes) -> None:
@@ -85,11 +79,8 @@ class Publisher:
             await self._update(bucket, self._mark())
 
     async def delete_policy(self, bucket: ContainerRecord) -> None:
-        """Delete the policy, and the ACLs' grants to everybody. On cancel: repeat it."""
-        acl = bucket_acl(bucket)
-        rest = tuple(grant for grant in acl.grants if grant.grantee != ALL_USERS)
-        changes = _swift_acl_without(bucket, listings_only=False)
-        await self._update(bucket, changes | _acl_change(bucket, acl._replace(grants=rest)))
+        """Delete the policy, and the Swift ACL's public entries. On cancel: repeat it."""
+        await self._update(bucket, _swift_acl_without(bucket, listings_only=False))
         await self._configurations.delete(bucket, POLICY)
 
     async def swift_acls(self, bucket: ContainerRecord) -> dict[str, str]:

@@ -86,7 +86,6 @@ PUBLICATIONS = {
     ),
     "policy": (lambda b: set_policy(b.owner, READ), ".r:*", OBJECTS),
     "mc": (lambda b: set_policy(b.owner, LIST, READ), ".r:*,.rlistings", OBJECTS | LISTINGS),
-    "s3 acl": (lambda b: b.call("PutBucketAcl", ACL="public-read"), ".rlistings", {"s3 listing"}),
     "old swift": (lambda b: b.store_old_acl(".r:*"), ".r:*", {"swift object"}),
     "old policy": (lambda b: b.store_old_policy(READ), ".r:*", {"s3 object"}),
     "most referrers": (lambda b: b.set_readers(".r:*,.r:-x"), ".r:*,.r:-x", {"swift object"}),
@@ -233,3 +232,13 @@ async def test_a_revocation_never_suspends_a_policy_that_was_stored_meanwhile(bu
     assert await bucket.set_readers("") == 204
     assert [] not in policies
     assert [statement["Sid"] for statement in await bucket.statements()] == ["Keep"]
+
+
+async def test_a_policy_neither_shows_nor_revokes_the_bucket_acl(bucket):
+    await bucket.call("PutBucketAcl", ACL="public-read")
+    assert (await bucket.readers(), await bucket.statements()) == (".rlistings", [])
+    await set_policy(bucket.owner, KEEP)
+    await bucket.call("DeleteBucketPolicy")
+    assert await bucket.served() == {"s3 listing"}
+    assert await bucket.set_readers("") == 204
+    assert (await bucket.served(), await bucket.is_public()) == (set(), False)
