@@ -56,6 +56,8 @@ class Publisher:
     async def policy(self, bucket: ContainerRecord) -> bytes | None:
         """Return the policy that clients see: the stored one, and Swift's public grants."""
         document = await self._configurations.get(bucket, POLICY, bytes)
+        if is_blocked(bucket):  # if a client wrote them back, the grants would take effect
+            return document
         statements = missing_statements(document, bucket.name, bucket.values.get(READ_ACL, ""))
         return with_statements(document, statements.values())
 

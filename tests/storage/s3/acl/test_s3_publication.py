@@ -242,3 +242,12 @@ async def test_a_policy_neither_shows_nor_revokes_the_bucket_acl(bucket):
     assert await bucket.served() == {"s3 listing"}
     assert await bucket.set_readers("") == 204
     assert (await bucket.served(), await bucket.is_public()) == (set(), False)
+
+
+@pytest.mark.parametrize("others", [{}, {"BlockPublicPolicy": True}])
+async def test_writing_back_a_policy_does_not_revive_a_blocked_swift_acl(bucket, others):
+    await bucket.set_readers(".r:*,.rlistings")
+    block = {"IgnorePublicAcls": True, **others}
+    await bucket.call("PutPublicAccessBlock", PublicAccessBlockConfiguration=block)
+    await set_policy(bucket.owner, *await bucket.statements(), KEEP)
+    assert await bucket.served() == set()
