@@ -35,6 +35,7 @@ from storage.model.object import ObjectRecord
 from storage.model.policies import Policies
 from storage.model.swift_times import parse_decimal
 from storage.proxy.engine import Attributes
+from storage.s3.access.publication import CUSTOM, READ_ACL, WRITE_ACL, entries_of, is_public_entry
 from storage.s3.marks import ON, VERSIONING
 from storage.swift.access.acl import clean_account_acl, clean_container_acl
 from storage.swift.metadata import (
@@ -84,6 +85,7 @@ class SwiftSource:
         """Return a container's metadata, ACLs and versioning."""
         headers = _texts((await self._client.request("HEAD", bucket)).headers)
         settings = _settings(headers, CONTAINER_PREFIX)
+        _omit_grants_of_s3(settings)
         settings.values.update({name: headers[name] for name in FLAGS if name in headers})
         if "x-versions-enabled" in headers:
             is_on = is_true(headers["x-versions-enabled"].encode())
@@ -250,3 +252,13 @@ def _settings(headers: Mapping[str, str], prefix: str) -> Settings:
             settings.omissions.append(f"{name}: {error}")
             settings.unreadable[name] = str(error)
     return settings
+
+
+def _omit_grants_of_s3(settings: Settings) -> None:
+    """Remove the public entries that another Atoll shows for S3 rules, which are not imported."""
+    for name in (READ_ACL, WRITE_ACL):
+        entries = entries_of(settings.values.get(name, ""))
+        if CUSTOM in entries:
+            kept = (one for one in entries if one != CUSTOM and not is_public_entry(one))
+            settings.values[name] = ",".join(kept)
+            settings.omissions.append(f"the public access in {name}, which depends on S3's rules")

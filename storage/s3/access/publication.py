@@ -130,13 +130,20 @@ def entries_of_policy(policy: Policy | None, bucket: str) -> dict[str, list[str]
         if not is_public(Policy((statement,), frozenset())):
             continue
         if any(
-            _allows_any(statement, actions) and not _grants(statement, bucket, entry)
+            _names_any(statement, actions) and not _grants(statement, bucket, entry)
             for entry, actions in _ACTIONS.items()
         ):
             entries[READ_ACL].append(CUSTOM)
-        if _allows_any(statement, _WRITES):
+        if _names_any(statement, _WRITES):
             entries[WRITE_ACL].append(CUSTOM)
     return entries
+
+
+def denies_reads(policy: Policy | None) -> bool:
+    """Return whether a policy has a Deny for an action that `OBJECTS` or `LISTINGS` grants."""
+    reads = [actions[0] for actions in _ACTIONS.values()]
+    statements = () if policy is None else policy.statements
+    return any(one.denies and _names_any(one, reads) for one in statements)
 
 
 def missing_statements(document: bytes | None, bucket: str, acl: str) -> dict[str, Json]:
@@ -203,12 +210,12 @@ def _grants(statement: Statement, bucket: str, entry: str) -> bool:
     whole = (f"{arn}*", arn if entry == LISTINGS else f"{arn}/*")
     return (
         _is_for_everybody(statement)
-        and _allows_any(statement, _ACTIONS[entry][:1])
+        and _names_any(statement, _ACTIONS[entry][:1])
         and any(glob.text in whole for glob in statement.resources.globs)
     )
 
 
-def _allows_any(statement: Statement, actions: Iterable[str]) -> bool:
+def _names_any(statement: Statement, actions: Iterable[str]) -> bool:
     return any(statement.actions.match(action, {}, ignore_case=True) for action in actions)
 
 

@@ -23,6 +23,7 @@ from storage.s3.access.publication import (
     PUBLISHED,
     READ_ACL,
     WRITE_ACL,
+    denies_reads,
     entries_of,
     entries_of_policy,
     is_blocked,
@@ -88,9 +89,13 @@ class Publisher:
     async def swift_acls(self, bucket: ContainerRecord) -> dict[str, str]:
         """Return the Swift ACLs that the owner sees: the stored ones, and S3's public grants."""
         policy = await self._configurations.get(bucket, POLICY, read_policy)
+        granted = _entries_of_s3(bucket.name, policy, bucket_acl(bucket))
+        derived = set(granted[READ_ACL]) - set(entries_of(bucket.values.get(READ_ACL, "")))
+        if OBJECTS in derived and _has_exceptions(bucket, policy):
+            granted[READ_ACL].append(CUSTOM)
         acls = {
             name: ",".join(dict.fromkeys(entries_of(bucket.values.get(name, "")) + entries))
-            for name, entries in _entries_of_s3(bucket.name, policy, bucket_acl(bucket)).items()
+            for name, entries in granted.items()
         }
         return {name: acl for name, acl in acls.items() if acl}
 
@@ -191,6 +196,11 @@ def _entries_of_s3(bucket: str, policy: Policy | None, acl: Acl) -> dict[str, li
         elif acl.permits("", permission, is_known=True, is_public=True):
             entries[name].append(CUSTOM)
     return entries
+
+
+def _has_exceptions(bucket: ContainerRecord, policy: Policy | None) -> bool:
+    """Return whether S3 may refuse reads that a copy of its grants in a Swift ACL would allow."""
+    return is_blocked(bucket) or OBJECT_ACLS in bucket.metadata or denies_reads(policy)
 
 
 def _permits_everybody(acl: Acl, permission: Permission) -> bool:

@@ -121,3 +121,15 @@ async def test_an_unreadable_acl_of_an_account_stays_and_is_reported(both, nurse
     assert (await store.account("AUTH_test"))[0].values[name] == '{"admin":["a"]}'
     await Verifier(store, reported.append).verify_account("AUTH_test", settings)
     assert ["cannot be compared" in one.reason for one in reported] == [True]
+
+
+@pytest.mark.parametrize(
+    ("readers", "imported"), [("bob,.r:*,.rlistings,.s3-public", "bob"), ("bob,.r:*", "bob,.r:*")]
+)
+async def test_public_access_that_depends_on_rules_of_s3_is_not_imported(
+    nursery, readers, imported
+):
+    world = await serve(nursery, lambda _: (200, None), f"X-Container-Read: {readers}\r\n")
+    settings = await SwiftSource(world, ADDRESS, "right").settings("c", None)
+    assert settings.values["x-container-read"] == imported
+    assert len(settings.omissions) == (readers != imported)

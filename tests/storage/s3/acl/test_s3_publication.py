@@ -251,3 +251,14 @@ async def test_writing_back_a_policy_does_not_revive_a_blocked_swift_acl(bucket,
     await bucket.call("PutPublicAccessBlock", PublicAccessBlockConfiguration=block)
     await set_policy(bucket.owner, *await bucket.statements(), KEEP)
     assert await bucket.served() == set()
+
+
+async def test_swift_shows_that_a_public_grant_has_exceptions(bucket):
+    await set_policy(bucket.owner, READ, {**FOLDER, "Effect": "Deny"})
+    assert await bucket.readers() == ".r:*,.s3-public"
+    assert await bucket.set_readers("") == 204
+    assert await bucket.readers() is None
+    await set_policy(bucket.owner, READ)
+    block = {"RestrictPublicBuckets": True}
+    await bucket.call("PutPublicAccessBlock", PublicAccessBlockConfiguration=block)
+    assert await bucket.readers() == ".r:*,.s3-public"
