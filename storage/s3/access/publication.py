@@ -54,6 +54,16 @@ def is_public_entry(entry: str) -> bool:
     return entry == LISTINGS or entry.startswith(_REFERRER)
 
 
+def has_referrers(entries: Iterable[str]) -> bool:
+    """Return whether a Swift ACL admits or excludes any referrer, or all of them."""
+    return any(entry.startswith(_REFERRER) for entry in entries)
+
+
+def excludes_referrers(entries: Iterable[str]) -> bool:
+    """Return whether a Swift ACL has an entry that refuses a referrer."""
+    return any(entry.startswith(f"{_REFERRER}-") for entry in entries)
+
+
 def is_blocked(bucket: ContainerRecord) -> bool:
     """Return whether Block Public Access overrides the public entries of a Swift ACL."""
     block = parse_public_block(bucket.values.get(PUBLIC_BLOCK, ""))

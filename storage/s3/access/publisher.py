@@ -26,6 +26,8 @@ from storage.s3.access.publication import (
     denies_reads,
     entries_of,
     entries_of_policy,
+    excludes_referrers,
+    has_referrers,
     is_blocked,
     is_public_entry,
     missing_statements,
@@ -125,8 +127,10 @@ class Publisher:
             if block.acls or block.policy:
                 _refuse_wider(readers, shown)
                 changes = {}
-            elif not changes or (LISTINGS in readers and LISTINGS not in derived):
-                derived.discard(OBJECTS)  # Swift would not obey this ACL without its own entry
+            elif has_referrers(readers) and (not changes or excludes_referrers(readers)):
+                derived = {CUSTOM}  # Swift will not serve S3's grants, so it needs its own
+            elif LISTINGS in readers and LISTINGS not in derived:
+                derived.discard(OBJECTS)  # Swift ignores LISTINGS without it
             changes |= await self._revoke_omitted(bucket, entries)
         return changes | {
             name: ",".join(entry for entry in acl if entry not in derived)
@@ -166,9 +170,12 @@ class Publisher:
         """Return whether S3 has published what a Swift request reads. Denials are not checked."""
         if PUBLISHED not in bucket.metadata or actions not in _NEEDED_ENTRIES or is_blocked(bucket):
             return False
+        if excludes_referrers(entries_of(bucket.values.get(READ_ACL, ""))):
+            return False
         policy = await self._configurations.get(bucket, POLICY, read_policy)
-        policy = with_swift_grants(bucket, policy)
-        entries = _entries_of_s3(bucket.name, policy, bucket_acl(bucket))[READ_ACL]
+        entries = published_by(with_swift_grants(bucket, policy), bucket.name)
+        if not key and _permits_everybody(bucket_acl(bucket), Permission.READ):
+            entries.append(LISTINGS)
         if not _NEEDED_ENTRIES[actions].issubset(entries):
             return False
         if not key or OBJECT_ACLS not in bucket.metadata:
@@ -223,5 +230,5 @@ def _swift_acl_without(bucket: ContainerRecord, *, listings_only: bool) -> dict[
 def _refuse_wider(entries: list[str], shown: list[str]) -> None:
     """Refuse a Swift read ACL that adds a public entry."""
     for entry in sorted(set(entries) - set(shown)):
-        if is_public_entry(entry) and not entry.startswith(".r:-"):
+        if is_public_entry(entry) and not excludes_referrers([entry]):
             raise S3Error("AccessDenied", f"Block Public Access forbids {entry} in this bucket.")

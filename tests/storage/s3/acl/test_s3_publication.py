@@ -262,3 +262,18 @@ async def test_swift_shows_that_a_public_grant_has_exceptions(bucket):
     block = {"RestrictPublicBuckets": True}
     await bucket.call("PutPublicAccessBlock", PublicAccessBlockConfiguration=block)
     assert await bucket.readers() == ".r:*,.s3-public"
+
+
+async def test_a_swift_acl_is_obeyed_beside_a_public_policy(bucket):
+    await set_policy(bucket.owner, READ)
+    await bucket.set_readers(".r:*,.r:-example.org")
+    nobody = Client(bucket.swift.app)
+    assert (await nobody("GET", BUCKET, "a", referer="http://example.org/")).status == 401
+    assert await bucket.served() == OBJECTS
+
+
+async def test_a_swift_listing_is_served_beside_a_policy_during_the_upgrade(bucket, monkeypatch):
+    monkeypatch.setattr(bucket.store, "features", FixedFeatures(frozenset([features.PUBLICATION])))
+    await set_policy(bucket.owner, LIST, READ)
+    await bucket.set_readers(".r:*,.rlistings")
+    assert await bucket.served() == OBJECTS | LISTINGS
