@@ -34,7 +34,7 @@ if [ $# != 0 ]; then
 fi
 
 missing=
-for program in memcached s3cmd rclone restic s3fs fusermount rabbitmq-server; do
+for program in memcached s3cmd rclone restic s3fs bindfs fusermount rabbitmq-server; do
     command -v "$program" >/dev/null || missing="$missing $program"
 done
 ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 || missing="$missing postgresql"

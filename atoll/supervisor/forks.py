@@ -31,6 +31,7 @@ from atoll.large_pages import use_large_pages
 from atoll.registry import USERS, load, load_registry
 from atoll.supervisor.log_file import STANDARD_STREAMS
 from atoll.world import Disk, unix_address
+from atoll.world.real import disk_error
 
 PARTING_S_MAX = 5.0
 """A child gets so long to close the server's sockets: who kills a role shuts down all it has."""
@@ -124,8 +125,11 @@ async def forking(
     options = [_LARGE_PAGES] if large_pages else []
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     with listener:
-        with unix_address(path) as address:
-            listener.bind(address)
+        try:
+            with unix_address(path) as address:
+                listener.bind(address)
+        except OSError as error:  # the first socket of a start; some file systems have none
+            raise disk_error("create a Unix socket in the file system at", path, error) from error
         listener.listen(BACKLOG)
         process = await trio.lowlevel.open_process(
             [sys.executable, "-P", "-m", __name__, registry, str(listener.fileno()), *options],

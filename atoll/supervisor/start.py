@@ -31,6 +31,7 @@ from atoll.supervisor.supervise import Launcher, Supervisor
 from atoll.ticking import share_ticks
 from atoll.world import World
 from atoll.world.cgroups import default_workers
+from atoll.world.real import disk_error
 
 _CONTROL_FLAG = "--set control.listen="
 _FRONTS = ("control", "forwarder")
@@ -84,12 +85,7 @@ async def supervise(
         # No process of ours can hold the port yet, so check that it is free before creating
         # anything.
         ListeningAddress(settings.listen, settings.backlog, "--listen ").close()
-    for path in (folder.run, folder.role_locks):
-        world.disk.make_folder(path)
-    try:
-        lock = Lock(folder.lock)
-    except HeldError as error:
-        raise AlreadyRunningError(folder.root, error.pid) from error
+    lock = _take_lock(folder, world)
     with ExitStack() as stack:
         stack.callback(lock.release)
         use_files(config[LogSettings], folder)
@@ -177,6 +173,17 @@ def _resolve_control(
     address = ListeningAddress(wanted, asked.backlog, _CONTROL_FLAG)
     addresses[address.address] = address
     return config.replace("this machine", {"control.listen": address.address})
+
+
+def _take_lock(folder: DataFolder, world: World) -> Lock:
+    for path in (folder.run, folder.role_locks):
+        world.disk.make_folder(path)
+    try:
+        return Lock(folder.lock)
+    except HeldError as error:
+        raise AlreadyRunningError(folder.root, error.pid) from error
+    except OSError as error:
+        raise disk_error("lock", folder.lock, error) from error
 
 
 def _plan(

@@ -52,8 +52,10 @@ class DirectFile(RealFile):
         "_written_bytes",
     )
 
-    def __init__(self, fd: int, path: Path, crowd: set[DirectFile], crowd_min: int) -> None:
-        super().__init__(fd, path)
+    def __init__(
+        self, fd: int, path: Path, hidden: Path | None, crowd: set[DirectFile], crowd_min: int
+    ) -> None:
+        super().__init__(fd, path, hidden)
         crowd.add(self)
         self._crowd = crowd
         self._crowd_min = crowd_min
@@ -152,5 +154,5 @@ class DirectDisk(RealDisk):
         self._crowd_min = crowd_min
         self._crowd: set[DirectFile] = set()
 
-    def _new_file(self, fd: int, folder: Path) -> RealFile:
-        return DirectFile(fd, folder, self._crowd, self._crowd_min)
+    def _new_file(self, fd: int, folder: Path, hidden: Path | None) -> RealFile:
+        return DirectFile(fd, folder, hidden, self._crowd, self._crowd_min)

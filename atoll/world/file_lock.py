@@ -6,10 +6,13 @@ import errno
 import fcntl
 import os
 import select
+import struct
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+FLOCK = struct.Struct("hhqqi0q")
+"""The argument of fcntl(2) for a range lock: type, whence, start, length and pid."""
 _PAUSE_MS = 5
 
 
@@ -46,14 +49,15 @@ def lock_path(path: Path, opener: Callable[[], int], wait_ms: int) -> Iterator[i
         try:
             if not try_lock(fd, wait_ms):
                 raise TimeoutError(errno.ETIMEDOUT, "timed out waiting for another process")
-            if _is_at(fd, path):
+            if is_at(fd, path):
                 yield fd
                 return
         finally:
             os.close(fd)
 
 
-def _is_at(fd: int, path: Path) -> bool:
+def is_at(fd: int, path: Path) -> bool:
+    """Return whether an open file is the one at a path."""
     try:
         return os.path.samestat(os.fstat(fd), path.stat())
     except FileNotFoundError:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
+from enum import StrEnum
 from pathlib import Path
 from typing import Protocol, TypeVar
 
@@ -42,6 +43,25 @@ class UnreadableError(DiskError):
 
 class ExhaustedError(DiskError):
     """This process may open no more files for now. The disk is not at fault."""
+
+
+class FileFeature(StrEnum):
+    """Something that a file system may lack. The values are for messages."""
+
+    NEW_FILES = "new files that can be read, written and locked (open, flock)"
+    LOCKS = "locks on files and folders (flock)"
+    RANGE_LOCKS = "locks on byte ranges (fcntl)"
+    OVERWRITING = "changes to existing files (pwrite, ftruncate)"
+    RESERVING = "reserving space (posix_fallocate)"
+    FILE_SYNC = "syncing files (fdatasync)"
+    FOLDER_SYNC = "syncing folders (fsync)"
+    RENAMING = "replacing one file by another (rename)"
+    DELETED_FILES = "reading open files after they are deleted (unlink)"
+    SHARED_MAPS = "shared memory maps (mmap)"
+    SIZE = "reporting its size (statvfs)"
+    UNNAMED_FILES = "unnamed files (O_TMPFILE)"
+    LINKING = "naming its unnamed files (link)"
+    EXCHANGING = "exchanging two paths (RENAME_EXCHANGE)"
 
 
 class Clock(Protocol):
@@ -172,7 +192,10 @@ class Disk(Protocol):
         """Create a folder, its parents and folders in it, durably. They may already exist."""
 
     def entries(self, folder: Path) -> list[str]:
-        """Return the sorted names in a folder; none if there is no such folder."""
+        """Return the sorted names in a folder; none if there is no such folder.
+
+        Where unnamed files need hidden names, this also deletes those that a crash has left.
+        """
 
     def create(self, folder: Path) -> File:
         """Open a new unnamed file that can later be linked into the folder's file system."""
@@ -235,6 +258,12 @@ class Disk(Protocol):
 
     def has_flag(self, name: str) -> bool:
         """Return whether a flag is set."""
+
+    def missing_features(self, path: Path) -> dict[FileFeature, str]:
+        """Try the file system of a folder, which need not exist yet; return what it lacks, and why.
+
+        A full or failing disk lacks nothing.
+        """
 
     def total_bytes(self, path: Path) -> int:
         """Return the size of the file system that has the path."""

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from typing_extensions import Buffer
 
-from atoll.world.interface import DiskError, DiskFullError, Random
+from atoll.world.interface import DiskError, DiskFullError, FileFeature, Random
 
 SECTOR_BYTES = 512
 _PAGE_BYTES = 4096
@@ -473,6 +473,10 @@ class MemoryDisk:
     def has_flag(self, name: str) -> bool:
         """Return whether a flag is set."""
         return name in self._platter.flags
+
+    def missing_features(self, path: Path) -> dict[FileFeature, str]:
+        """Return none."""
+        return {}
 
     def total_bytes(self, path: Path) -> int:
         """Return the size of the disk."""

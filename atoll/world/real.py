@@ -8,23 +8,24 @@ import fcntl
 import os
 import random
 import resource
-import struct
 import threading
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 
 from typing_extensions import Buffer
 
 from atoll.linux import read_cached
 from atoll.world.early_sync import EarlySync
-from atoll.world.file_lock import lock_folder, lock_path
+from atoll.world.file_lock import FLOCK, lock_folder, lock_path
+from atoll.world.file_system_trial import missing_features
 from atoll.world.interface import (
     BlockFile,
     DiskError,
     DiskFullError,
     ExhaustedError,
+    FileFeature,
     UnreadableError,
     World,
 )
@@ -36,10 +37,10 @@ from atoll.world.real_network import RealNetwork as RealNetwork
 from atoll.world.real_network import SocketListener as SocketListener
 from atoll.world.real_network import SocketStream as SocketStream
 from atoll.world.real_network import peer_uid as peer_uid
+from atoll.world.temporary_names import create_hidden, delete_hidden, list_folder, publish
 from atoll.world.threads import TrioThreads
 from atoll.world.write_steps import WRITE_STEPS
 
-_FLOCK = struct.Struct("hhqqi0q")
 LOCK_WAIT_MS_MAX = 60_000
 FLAG_FOLDER = Path("/dev/shm")
 _SYNC_FILE_RANGE_WRITE = 2
@@ -47,6 +48,7 @@ _KEEP_SIZE, _PUNCH_HOLE = 1, 2  # of fallocate(2)
 _PIECES_MAX = 1024  # of pwritev(2)
 _STAT_BLOCK_BYTES = 512
 _READ_AHEAD_BYTES = 128 * 1024
+_NO_TMPFILE = (errno.EOPNOTSUPP, errno.EISDIR, errno.EINVAL, errno.ENOSYS)
 _libc = ctypes.CDLL(None, use_errno=True)
 _libc.sync_file_range.argtypes = (ctypes.c_int, ctypes.c_int64, ctypes.c_int64, ctypes.c_uint)
 _libc.fallocate.argtypes = (ctypes.c_int, ctypes.c_int, ctypes.c_int64, ctypes.c_int64)
@@ -100,12 +102,17 @@ _read_ahead = _ReadAhead()
 
 
 class RealFile:
-    """A file descriptor."""
+    """A file descriptor.
 
-    __slots__ = ("_early", "_fd", "_path")
+    Args:
+        hidden: the temporary name of an unnamed file; see `atoll.world.temporary_names`.
+    """
 
-    def __init__(self, fd: int, path: Path) -> None:
+    __slots__ = ("_early", "_fd", "_hidden", "_path")
+
+    def __init__(self, fd: int, path: Path, hidden: Path | None = None) -> None:
         self._fd = fd
+        self._hidden = hidden
         self._path = path
         self._early: EarlySync | None = None
 
@@ -139,9 +146,14 @@ class RealFile:
     def link(self, path: Path) -> None:
         """Give an unnamed file its name."""
         try:
-            # Python follows the link only if a folder is given. An absolute path ignores the
-            # folder.
-            os.link(f"/proc/self/fd/{self._fd}", path, src_dir_fd=self._fd)
+            if self._hidden is None:
+                # Python follows the link only if a folder is given. An absolute path ignores the
+                # folder.
+                os.link(f"/proc/self/fd/{self._fd}", path, src_dir_fd=self._fd)
+            else:
+                publish(self._hidden, path)
+                self._hidden = None
+                fcntl.flock(self._fd, fcntl.LOCK_UN)  # a journal's lock has another meaning
         except FileExistsError:
             raise
         except OSError as error:
@@ -173,9 +185,9 @@ class RealFile:
         self._lock(fcntl.F_OFD_SETLK, fcntl.F_RDLCK, offset, size_bytes)
 
     def _lock(self, command: int, kind: int, offset: int, size_bytes: int) -> int:
-        request = _FLOCK.pack(kind, os.SEEK_SET, offset, size_bytes, 0)
+        request = FLOCK.pack(kind, os.SEEK_SET, offset, size_bytes, 0)
         try:
-            return int(_FLOCK.unpack(fcntl.fcntl(self._fd, command, request))[0])
+            return int(FLOCK.unpack(fcntl.fcntl(self._fd, command, request))[0])
         except OSError as error:
             raise disk_error("lock", self._path, error) from error
 
@@ -185,9 +197,15 @@ class RealFile:
 
     def close(self) -> None:
         """Close the descriptor."""
-        if self._fd >= 0:
-            os.close(self._fd)
-            self._fd = -1
+        fd, self._fd = self._fd, -1
+        if fd < 0:
+            return
+        if self._hidden is None:
+            os.close(fd)
+        else:
+            with suppress(OSError):  # FUSE may report a failed write, which no longer matters
+                os.close(fd)
+            delete_hidden(self._hidden)
 
 
 class RealBlockFile(RealFile):
@@ -283,7 +301,7 @@ class RealDisk:
     def entries(self, folder: Path) -> list[str]:
         """Return the sorted names in a folder."""
         try:
-            return sorted(os.listdir(folder))
+            return sorted(list_folder(folder))
         except FileNotFoundError:
             return []
         except OSError as error:
@@ -291,15 +309,11 @@ class RealDisk:
 
     def create(self, folder: Path) -> RealFile:
         """Open a new unnamed file."""
-        try:
-            fd = os.open(folder, os.O_TMPFILE | os.O_WRONLY | os.O_CLOEXEC, 0o600)
-            share_descriptor(fd, folder)
-        except OSError as error:
-            raise disk_error("create in", folder, error) from error
-        return self._new_file(fd, folder)
+        fd, hidden = _open_unnamed(folder, os.O_WRONLY)
+        return self._new_file(fd, folder, hidden)
 
-    def _new_file(self, fd: int, folder: Path) -> RealFile:
-        return RealFile(fd, folder)
+    def _new_file(self, fd: int, folder: Path, hidden: Path | None) -> RealFile:
+        return RealFile(fd, folder, hidden)
 
     def open(self, path: Path) -> RealFile:
         """Open a file for reading."""
@@ -331,17 +345,14 @@ class RealDisk:
 
     def create_blocks(self, folder: Path, size_bytes: int) -> BlockFile:
         """Open a new unnamed file, and reserve its room."""
+        fd, hidden = _open_unnamed(folder, os.O_RDWR)
+        file = RealBlockFile(fd, folder, hidden)
         try:
-            fd = os.open(folder, os.O_TMPFILE | os.O_RDWR | os.O_CLOEXEC, 0o600)
-        except OSError as error:
-            raise disk_error("create in", folder, error) from error
-        try:
-            share_descriptor(fd, folder)
             os.posix_fallocate(fd, 0, size_bytes)
         except OSError as error:
-            os.close(fd)
+            file.close()
             raise disk_error("reserve room in", folder, error) from error
-        return RealBlockFile(fd, folder)
+        return file
 
     def open_blocks(self, path: Path) -> BlockFile:
         """Open a file for reading and writing."""
@@ -422,6 +433,10 @@ class RealDisk:
         """Return whether a flag is set."""
         return os.path.lexists(FLAG_FOLDER / name)
 
+    def missing_features(self, path: Path) -> dict[FileFeature, str]:
+        """Try the file system that has the path, or will have it."""
+        return missing_features(next(filter(os.path.exists, (path, *path.absolute().parents))))
+
     def total_bytes(self, path: Path) -> int:
         """Return the size of the file system that has the path."""
         facts = _measure(path)
@@ -442,6 +457,25 @@ class RealDisk:
         """Return how many bytes can still be written below the path."""
         facts = _measure(path)
         return facts.f_bavail * facts.f_frsize
+
+
+def _open_unnamed(folder: Path, flags: int) -> tuple[int, Path | None]:
+    """Create a file; return its descriptor, and its hidden name if it needs one."""
+    try:
+        try:
+            fd, hidden = os.open(folder, os.O_TMPFILE | os.O_CLOEXEC | flags, 0o600), None
+        except OSError as error:
+            if error.errno not in _NO_TMPFILE:
+                raise
+            fd, hidden = create_hidden(folder, flags)
+        try:
+            share_descriptor(fd, folder)
+        except OSError:
+            RealFile(fd, folder, hidden).close()
+            raise
+    except OSError as error:
+        raise disk_error("create in", folder, error) from error
+    return fd, hidden
 
 
 def _measure(path: Path) -> os.statvfs_result:

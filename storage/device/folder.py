@@ -16,6 +16,7 @@ from pathlib import Path
 from atoll.errors import RefusedError
 from atoll.world import Disk, DiskError, ExhaustedError, FileTooLargeError, World, read_file
 from storage.data_folder import device_name
+from storage.device.file_system import check_file_system
 from storage.device.index_home import INDEX, LINK_SUFFIX, Label, check_home, create_home, link_home
 from storage.device.lmdb_index import LmdbIndex
 from storage.device.payload import PayloadFolder
@@ -138,7 +139,12 @@ class DeviceFolder:
             map_size_bytes: the maximum size of the index.
             is_filled: false if the cluster may already hold data that this device should have.
             index_parent: a folder on another disk for the index.
+
+        Raises:
+            RefusedError: a file system lacks something that devices need.
         """
+        for folder in filter(None, (self.root, index_parent)):
+            check_file_system(self._disk, folder)
         self.payloads.format()
         device_id = world.random.randbytes(16).hex()
         map_size_bytes = min(map_size_bytes, FIRST_MAP_BYTES_MAX)

@@ -80,6 +80,11 @@ class PayloadFolder:
         self.disk.make_folder(self.root, [f"{number:02x}" for number in range(_FOLDERS)])
         self.disk.make_folder(self.quarantine)
 
+    def delete_unfinished(self) -> None:
+        """Delete the files that a crash has left without a final name; see `Disk.entries`."""
+        for number in range(_FOLDERS):
+            self.disk.entries(self.root / f"{number:02x}")
+
     def folder(self, write_id: bytes) -> Path:
         """Return a payload's folder. Writes of one quarter second share a folder and its sync."""
         number = write_id[4]

@@ -6,6 +6,7 @@ substitute: LMDB reuses its oldest free pages first, so every commit fills some 
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 from contextlib import ExitStack, closing
 from enum import Enum
@@ -70,6 +71,7 @@ class IndexSpace:
         may_grow: returns whether the index may exceed its first map, which 0.3.0 cannot enlarge.
         turns: a folder whose lock lets indexes that share a disk take turns. Their copies might
             each fit, and together fill it.
+        can_compact: false if the file system cannot exchange the index with its copy.
 
     Attributes:
         error: why the last attempt failed; a compaction gets a second attempt after an I/O error.
@@ -82,6 +84,8 @@ class IndexSpace:
         settings: DeviceSettings,
         may_grow: Callable[[], bool],
         turns: Path | None = None,
+        *,
+        can_compact: bool = True,
     ) -> None:
         self._turns = turns
         self._world = world
@@ -92,7 +96,7 @@ class IndexSpace:
         self._spare = spare_folder(index.folder)
         self._has_spare = True  # a crash may have left one
         self._commits = index.commits()
-        self._compact_after_s = 0.0
+        self._compact_after_s = 0.0 if can_compact else math.inf
         self._is_postponed = False
         self._interval_s = INTERVAL_S
         self.error = ""
@@ -112,7 +116,7 @@ class IndexSpace:
                 if str(error) != self.error:
                     log.warning("cannot shrink the index; will retry", reason=str(error))
                 self.error = str(error)
-                self._compact_after_s = trio.current_time() + RETRY_S
+                self._compact_after_s = max(self._compact_after_s, trio.current_time() + RETRY_S)
 
     async def run_once(self) -> None:
         """Do what the index needs now."""

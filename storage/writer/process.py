@@ -18,10 +18,11 @@ from atoll.master_secrets import MasterSecrets
 from atoll.roles import RoleContext
 from atoll.status import MEASURES
 from atoll.ticking import rest
-from atoll.world import DiskError, ExhaustedError, World
+from atoll.world import DiskError, ExhaustedError, FileFeature, World
 from atoll.world.media import describe_disk
 from storage.data_folder import StorageFolder
 from storage.device.events import has_events
+from storage.device.file_system import check_file_system
 from storage.device.folder import DeviceDescription, DeviceFolder, FolderWatch, remedy
 from storage.device.held_space import follow_held
 from storage.device.lmdb_index import AHEAD_SIZE_BYTES, LmdbIndex
@@ -67,7 +68,8 @@ async def main(context: RoleContext, open_index: OpenIndex = LmdbIndex) -> None:
         open_index: opens the index of a device.
 
     Raises:
-        RefusedError: this is not the expected device, or it was failed before.
+        RefusedError: this is not the expected device, it was failed before, or its file system
+            lacks something.
     """
     data = StorageFolder(context.data)
     world = context.world
@@ -77,12 +79,13 @@ async def main(context: RoleContext, open_index: OpenIndex = LmdbIndex) -> None:
     folder = DeviceFolder(world.disk, data.device(context.index), open_index)
     await fail_deadly(context)
     description = folder.check(cluster.cluster_id, context.index)
+    missing = _check_file_systems(world, folder, description)
     try:
         index = folder.open_index(description, writable=True)
         await world.threads.run(_restore_folders, world, folder)
         if await world.threads.run(upgrade_sums, index):
             log.info("range checksums upgraded to the current format", device=context.index)
-        await _serve(context, folder, index, description)
+        await _serve(context, folder, index, description, missing)
     except* IndexCorruptedError as errors:
         reason = str(_first(errors))
         folder.fail(reason)
@@ -97,6 +100,19 @@ async def main(context: RoleContext, open_index: OpenIndex = LmdbIndex) -> None:
         raise
 
 
+def _check_file_systems(
+    world: World, folder: DeviceFolder, description: DeviceDescription
+) -> frozenset[FileFeature]:
+    """Return the optional features that the device must work without; raises RefusedError."""
+    missing = check_file_system(world.disk, folder.root)
+    if description.index_id:  # only an index exchanges folders
+        missing -= {FileFeature.EXCHANGING}
+        missing |= check_file_system(world.disk, folder.index_link)
+    if missing:
+        log.info("the file system lacks optional features", features=sorted(map(str, missing)))
+    return missing
+
+
 def _restore_folders(world: World, folder: DeviceFolder) -> None:
     """Make the payload folders again that a power cut took before their first use.
 
@@ -107,6 +123,13 @@ def _restore_folders(world: World, folder: DeviceFolder) -> None:
             folder.payloads.format()
     except DiskError as error:  # a full disk still serves what it has
         log.warning("payload folders may be missing", reason=str(error))
+
+
+def _delete_unfinished(folder: DeviceFolder) -> None:
+    try:
+        folder.payloads.delete_unfinished()
+    except DiskError as error:
+        log.warning("cannot delete unfinished files; will retry", reason=str(error))
 
 
 def _first(errors: BaseExceptionGroup[IndexCorruptedError]) -> BaseException:
@@ -144,10 +167,14 @@ def _open_writer(context: RoleContext, folder: DeviceFolder, index: Index) -> Wr
 
 
 async def _serve(
-    context: RoleContext, folder: DeviceFolder, index: Index, description: DeviceDescription
+    context: RoleContext,
+    folder: DeviceFolder,
+    index: Index,
+    description: DeviceDescription,
+    missing: frozenset[FileFeature],
 ) -> None:
     world, device_id = context.world, description.device_id
-    settings = context.config[StorageSettings]
+    settings, data = context.config[StorageSettings], StorageFolder(context.data)
     writer = _open_writer(context, folder, index)
     writer.flush()
     service = DiskService(writer, world, QUICK_COMMIT_S)
@@ -156,7 +183,7 @@ async def _serve(
     leftovers = Leftovers(index, folder.payloads, world, 2 * settings.request_deadline_s)
     sweep = LeftoverSweep(world, folder.root, index, leftovers, settings.audit_interval_s)
 
-    index_space = _manage_space(context, folder, index)
+    index_space = _manage_space(context, folder, index, FileFeature.EXCHANGING not in missing)
     number = (str(context.index),)
     owed, quarantined = map(context.metrics.gauge, (OUTBOX_ENTRIES, QUARANTINED))
     disk = {"path": str(folder.root.absolute()), **describe_disk(folder.root)}
@@ -187,15 +214,15 @@ async def _serve(
 
     context.status = status
     try:
-        socket = StorageFolder(context.data).disk_socket(context.index)
-        listener = await world.network.listen(str(socket))
+        listener = await world.network.listen(str(data.disk_socket(context.index)))
         context.ready()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(_watch_folder, folder, index, device_id)
-            volumes = StorageFolder(context.data).volumes
-            nursery.start_soon(follow_held, context.world.disk, volumes, context.index, writer.hold)
+            nursery.start_soon(follow_held, world.disk, data.volumes, context.index, writer.hold)
             nursery.start_soon(upkeep.run)
             nursery.start_soon(_keep_house, writer, index, sweep, context)
+            if FileFeature.UNNAMED_FILES in missing:
+                nursery.start_soon(world.threads.run, _delete_unfinished, folder)
             if index_space is not None:
                 nursery.start_soon(index_space.run)
             if description.index_id:
@@ -210,7 +237,9 @@ async def _serve(
         index.close()
 
 
-def _manage_space(context: RoleContext, folder: DeviceFolder, index: Index) -> IndexSpace | None:
+def _manage_space(
+    context: RoleContext, folder: DeviceFolder, index: Index, can_compact: bool
+) -> IndexSpace | None:
     """Apply the limits of an index; return what keeps it small, unless it is simulated."""
     if not isinstance(index, LmdbIndex):
         return None
@@ -221,7 +250,7 @@ def _manage_space(context: RoleContext, folder: DeviceFolder, index: Index) -> I
         index.floor_bytes = space.floor_bytes
         turns = folder.root.parent
     may_grow = partial(LocalRecord(world, context.data).is_active, GROWING_INDEXES)
-    return IndexSpace(world, index, settings, may_grow, turns)
+    return IndexSpace(world, index, settings, may_grow, turns, can_compact=can_compact)
 
 
 def _commit_times(number: int, service: DiskService) -> dict[str, object]:

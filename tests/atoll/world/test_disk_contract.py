@@ -1,4 +1,4 @@
-"""What every disk promises, run on the real one, on memory, and on memory that fails."""
+"""What every disk promises, run on the real one, on FUSE, on memory, and on memory that fails."""
 
 from __future__ import annotations
 
@@ -13,6 +13,9 @@ import pytest
 from atoll.world import Disk, DiskError, DiskFullError, real_world
 from atoll.world.direct import DirectDisk
 from atoll.world.simulated import MemoryDisk
+from tests.atoll.world.fuse import fuse_mount
+
+FUSE = pytest.param("fuse", marks=pytest.mark.process)
 
 
 class Persistent:
@@ -54,14 +57,18 @@ def faulty_disk() -> Any:
 class Place:
     disk: Disk
     root: Path
+    has_holes: bool = True
 
 
-@pytest.fixture(params=["real", "direct", "memory", "faulty"])
+@pytest.fixture(params=["real", "direct", FUSE, "memory", "faulty"])
 def place(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Place]:
     if request.param == "real":
         yield Place(real_world().disk, tmp_path / "disk")
     elif request.param == "direct":
         yield Place(DirectDisk(crowd_min=1), tmp_path / "disk")
+    elif request.param == "fuse":
+        with fuse_mount(tmp_path) as mounted:
+            yield Place(DirectDisk(crowd_min=1), mounted / "disk", has_holes=False)
     else:
         disk = MemoryDisk() if request.param == "memory" else faulty_disk()
         yield Place(disk, Path("/disk"))
@@ -219,10 +226,12 @@ def test_blocks_are_written_at_any_place(place: Place) -> None:
     file.close()
     file = place.disk.open_blocks(place.root / "f")
     file.free(8192, 4096)
-    assert file.held_bytes() == 60 * 1024
+    assert file.held_bytes() == (60 if place.has_holes else 64) * 1024
     file.close()
     expected = bytearray(64 * 1024)
     expected[4096:8192], expected[5:15] = b"a" * 4096, b"c" * 10
+    if not place.has_holes:
+        expected[8192:12096] = b"a" * 904 + b"b" * 3000
     assert content(place, place.root / "f") == expected
 
 

@@ -80,7 +80,7 @@ async def test_a_failed_commit_is_no_crash_if_the_disk_is_lost(
     data, ssd, _ = folders
     create(data, 1, ssd)
 
-    async def fail(context, folder, index, description):
+    async def fail(context, folder, index, *_):
         index.close()
         if is_lost:
             ssd.rename(data / "unmounted")

@@ -271,6 +271,14 @@ async def test_the_map_grows_only_after_the_upgrade_is_finished(index):
     fill(index)
 
 
+async def test_no_copy_is_made_that_could_not_replace_the_index(index):
+    fill(index)
+    delete(index)
+    space = IndexSpace(WORLD, index, DeviceSettings(), lambda: True, can_compact=False)
+    await space.run_once()
+    assert (index.usage().file_bytes > MIB, space.error) == (True, "")
+
+
 async def test_indexes_that_share_a_disk_take_turns(index, tmp_path):
     fill(index)
     delete(index)
