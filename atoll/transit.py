@@ -7,12 +7,14 @@ the node's processes. So no request waits for the server, and a running node sur
 from __future__ import annotations
 
 import json
+import math
 import re
 from base64 import b64decode, b64encode
+from collections.abc import Mapping
 from contextlib import aclosing
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 from urllib.parse import urlsplit
 
 import trio
@@ -28,7 +30,9 @@ from atoll.world.own_address import is_loopback
 
 TIMEOUT_S: Final = 5.0
 RETRY_S: Final = 2.0
-RENEW_S: Final = 300.0
+RENEW_S: Final = 60.0
+NOTICE_S: Final = 7 * 86_400
+"""How long before a token's end the operator is warned."""
 
 log = get_logger()
 
@@ -72,11 +76,30 @@ class TransitSettings:
             raise ValueError("url and token_file must be set together")
 
 
+def token_problem(token: Mapping[str, Any], renewal_error: str) -> str:
+    """Return why a token will stop working, or else an empty string.
+
+    Args:
+        token: the answer of Vault's `lookup-self`, after an attempt to renew it.
+    """
+    if token["ttl"]:  # a token that never expires cannot be renewed
+        if renewal_error:
+            return f"the token cannot be renewed: {renewal_error}"
+        is_endless = token.get("period") and not token.get("explicit_max_ttl")
+        if token["ttl"] < NOTICE_S and not is_endless:
+            hours = math.ceil(token["ttl"] / 3600)
+            return f"the token expires in {hours} h, and cannot be renewed indefinitely"
+    if not token.get("orphan", True):
+        return "the token will be revoked with the login that created it"
+    return ""
+
+
 class Transit:
     """The unwrapped secrets of a node. Methods raise OperatorError.
 
     Attributes:
         problem: why a secret in `cluster.json` cannot be unwrapped; otherwise empty.
+        warning: why the node's next start may be unable to unwrap it, and the remedy.
     """
 
     def __init__(self, settings: TransitSettings, world: World, data: Path) -> None:
@@ -84,7 +107,7 @@ class Transit:
         self._world = world
         self._data = data
         self._secrets: dict[str, str] = {}
-        self.problem = self._renewal_problem = ""
+        self.problem = self.warning = ""
 
     async def run(self, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Keep the node's secrets unwrapped, until cancelled. It has started after one attempt."""
@@ -94,7 +117,7 @@ class Transit:
         while self._settings.url:
             if trio.current_time() >= renewal:
                 renewal = trio.current_time() + RENEW_S
-                await self._renew_token()
+                await self.check_access()
             await rest(RETRY_S)
             await self.unwrap_all()
 
@@ -127,31 +150,54 @@ class Transit:
         """Unwrap the secrets in `cluster.json`, or else set `problem`."""
         problem = ""
         try:
-            cluster = read_cluster(self._world.disk, self._data)
-            for secret in reversed(cluster.encryption_secrets) if cluster else ():
-                if secret.startswith(WRAPPED):
-                    await self.unwrap(secret)
+            for secret in self._wrapped_secrets():
+                await self.unwrap(secret)
         except (OperatorError, DiskError, OSError) as error:
             problem = str(error)
             if problem != self.problem:
                 log.warning("cannot unwrap a master key; will retry", reason=problem)
         self.problem = problem
 
-    async def _renew_token(self) -> None:
-        """Keep the token valid for the next start, which may be months away."""
-        problem = ""
+    async def check_access(self) -> None:
+        """Renew the token, do what the next start will do, and set `warning`.
+
+        That start may be months away, and until then the cached secrets hide every fault.
+        """
+        remedy = f"write a new token to {self._settings.token_file}"
         try:
-            await self._post("/v1/auth/token/renew-self", {}, "lease_duration")
+            reason = await self._renew_token()
+            for secret in self._wrapped_secrets():
+                await self._call("decrypt", "ciphertext", secret, "plaintext")
+        except (OperatorError, DiskError, OSError) as error:
+            reason, remedy = str(error), f"check the server and its policy, or {remedy}"
+        warning = reason and f"{reason}; {remedy} (docs/how-to/vault.md)"
+        if warning and warning != self.warning:
+            log.warning("the next start may be unable to unwrap the master key", reason=warning)
+        self.warning = warning
+
+    async def _renew_token(self) -> str:
+        """Return the result of `token_problem`."""
+        renewal_error = ""
+        try:
+            await self._request("POST", "/v1/auth/token/renew-self", {}, "lease_duration", int)
         except OperatorError as error:
-            if (problem := str(error)) != self._renewal_problem:
-                log.warning("cannot renew the transit token", reason=problem)
-        self._renewal_problem = problem
+            renewal_error = str(error)
+        token = await self._request("GET", "/v1/auth/token/lookup-self", {}, "ttl", int)
+        return token_problem(token, renewal_error)
+
+    def _wrapped_secrets(self) -> list[str]:
+        cluster = read_cluster(self._world.disk, self._data)
+        secrets = reversed(cluster.encryption_secrets) if cluster else ()
+        return [secret for secret in secrets if secret.startswith(WRAPPED)]
 
     async def _call(self, action: str, field: str, value: str, result: str) -> str:
         target = f"/v1/{self._settings.mount}/{action}/{self._settings.key_name}"
-        return await self._post(target, {field: value}, result)
+        return str((await self._request("POST", target, {field: value}, result, str))[result])
 
-    async def _post(self, target: str, fields: dict[str, str], result: str) -> str:
+    async def _request(
+        self, method: str, target: str, fields: dict[str, str], result: str, kind: type
+    ) -> Mapping[str, Any]:
+        """Return the fields of an answer, in which `result` is of the given kind."""
         from atoll.aws.s3_client import trusting
         from atoll.http.client import HttpClient, HttpFailedError  # most supervisors never need it
 
@@ -165,11 +211,11 @@ class Transit:
             tls = trusting(read_small_file(settings.ca_file)) if settings.ca_file else None
             client = HttpClient(world, settings.url, TIMEOUT_S, tls, proxies=world.proxies)
             async with aclosing(client):
-                body = json.dumps(fields).encode()
-                response = await client.request("POST", target, [("X-Vault-Token", token)], body)
+                body = json.dumps(fields).encode() if method == "POST" else b""
+                response = await client.request(method, target, [("X-Vault-Token", token)], body)
             match json.loads(response.body) if response.body.startswith(b"{") else None:
-                case {"auth": {**data}} | {"data": {**data}} if result in data:
-                    return str(data[result])
+                case {"auth": {**data}} | {"data": {**data}} if isinstance(data.get(result), kind):
+                    return {str(name): value for name, value in data.items()}
                 case {"errors": [error, *_]}:
                     reason = " ".join(str(error).split())[:200]
                 case _:

@@ -130,6 +130,14 @@ groups:
           summary: "Process {{ $labels.name }} on {{ $labels.instance }} keeps crashing."
           runbook: docs/how-to/troubleshoot.md#atollprocesscrashing
 
+      - alert: AtollMasterKeyAtRisk
+        expr: atoll_master_key_at_risk > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "After a restart, {{ $labels.instance }} may be unable to decrypt its data."
+          runbook: docs/how-to/troubleshoot.md#atollmasterkeyatrisk
+
       - alert: AtollKeeperPaused
         expr: max by (job, instance) (atoll_keeper_paused) == 1
         for: 1h

@@ -61,6 +61,11 @@ ROLE_RUNNING = Metric(
 ROLE_DEATHS = Metric(
     "atoll_role_deaths_total", "counter", "Unexpected exits of the process.", ("name",)
 )
+MASTER_KEY_AT_RISK = Metric(
+    "atoll_master_key_at_risk",
+    "gauge",
+    "1 if the node cannot have Vault unwrap its master key again, or its token is about to end.",
+)
 PROCESS_CPU = Metric(
     "atoll_process_cpu_seconds_total", "counter", "CPU time, user and system.", ("name",)
 )
@@ -144,6 +149,7 @@ METRICS = (
     POOLS_AT_RISK,
     ROLE_RUNNING,
     ROLE_DEATHS,
+    MASTER_KEY_AT_RISK,
     PROCESS_CPU,
     PROCESS_MEMORY,
     PROCESS_COLLECTED,

@@ -17,7 +17,7 @@ from atoll.errors import OperatorError
 from atoll.log import get_logger
 from atoll.metrics import Metrics
 from atoll.metrics.retrying_publisher import RetryingPublisher
-from atoll.metrics.table import ROLE_DEATHS, ROLE_RUNNING
+from atoll.metrics.table import MASTER_KEY_AT_RISK, ROLE_DEATHS, ROLE_RUNNING
 from atoll.privileges.handover import Handover
 from atoll.roles import Bootstrap, RoleInstance
 from atoll.supervisor import order
@@ -409,6 +409,7 @@ class Supervisor:
         now_s = self._world.clock.monotonic_s()
         return {
             **({"key_problem": self._transit.problem} if self._transit.problem else {}),
+            **({"key_warning": self._transit.warning} if self._transit.warning else {}),
             "is_up": self._is_up,
             "is_stopping": self._stopping,
             "uptime_s": round(now_s - self._started_s, 3),
@@ -446,6 +447,8 @@ class Supervisor:
             for name, child in self._children.items():
                 running[name,] = float(child.life.phase is Phase.RUNNING)
                 deaths[name,] = child.life.deaths
+            is_at_risk = self._transit.problem or self._transit.warning
+            metrics.gauge(MASTER_KEY_AT_RISK)[()] = float(bool(is_at_risk))
             if self._config[MetricsSettings].enabled:
                 await publisher.publish()
             for path in (self._folder.log, self._folder.access_log):

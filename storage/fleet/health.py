@@ -91,6 +91,9 @@ def check_fleet(fleet: Mapping[str, Any], clock_drift_s_max: float) -> Iterator[
             yield _warning("node_down", f"{name} is {node['state']}")
         if problem := node.get("key_problem"):
             yield critical("master_key", f"{name} cannot unwrap a master key: {problem}")
+        elif warning := node.get("key_warning"):
+            message = f"{name} may be unable to unwrap its master key after a restart: {warning}"
+            yield _warning("master_key_at_risk", message)
         if node["is_in_maintenance"]:
             yield _warning("maintenance", f"{name} is in maintenance: automatic repair is off")
         for trouble in node.get("troubles", ()):

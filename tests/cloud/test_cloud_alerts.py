@@ -17,6 +17,7 @@ from benchmarks.wan.cluster import run_atoll
 from benchmarks.wan.network import Network
 from storage.sites.lag import LATE_S
 from tests.atoll.metrics.test_monitoring_files import RULES, TARGETS
+from tests.atoll.transit_server import transit_server
 from tests.cloud.prometheus import needs_prometheus, watching
 from tests.cloud.running_cloud import wait_for
 from tests.cloud.swift_client import SwiftClient
@@ -223,6 +224,22 @@ def test_alert_of_an_overdue_audit(cloud, tmp_path):
         assert "whose audit is overdue: 0" in cloud.atoll("health").stdout
         cloud.atoll("keeper", "resume")
         prometheus.wait_until_clear("AtollAuditOverdue")
+
+
+@needs_prometheus
+@pytest.mark.long
+@pytest.mark.sandbox
+def test_alert_of_a_refused_vault_token(cloud, tmp_path):
+    (token := tmp_path / "token").write_text("revoked")
+    with transit_server() as vault:
+        settings = f"--set=transit.url={vault.url}", f"--set=transit.token_file={token}"
+        cloud.start("--workers", "1", *settings)
+        with watching([cloud], tmp_path / "prometheus") as prometheus:
+            prometheus.wait_until_firing("AtollMasterKeyAtRisk")
+            assert f"write a new token to {token}" in cloud.atoll("health").stdout
+            token.write_text("good")
+            wait_for(lambda: "key_warning" not in cloud.status(), 120)
+            prometheus.wait_until_clear("AtollMasterKeyAtRisk")
 
 
 @needs_prometheus

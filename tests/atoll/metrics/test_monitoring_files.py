@@ -39,6 +39,7 @@ CONDITIONS = {
         'atoll_objects_by_redundancy{failures="1"}': (5, 5),
         "atoll_partitions_short": (0, 1),
     },
+    "AtollMasterKeyAtRisk": {"atoll_master_key_at_risk": (0, 1)},
     "AtollNodeSilent": {"atoll_nodes_silent": (0, 1)},
     "AtollNoStandby": {"atoll_control_standby_missing": (0, 1)},
     "AtollOffsiteBackupMissing": {

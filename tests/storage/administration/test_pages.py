@@ -320,7 +320,10 @@ def test_vault(tmp_path):
         s3.put_object(Bucket="all", Key="a", Body=SECRET)
         run(shell, "atoll volume create disk --size 8M --encrypted")
         page = Reader(HOW_TO / "vault.md", {"": shell}, {"/etc/atoll-token": str(token)})
-        page.follow("Prepare the server", "Configure each node")
+        page.follow("Prepare the server")
+        run(shell, "export VAULT_TOKEN=$(vault token create -policy=root -ttl=1h -field=token)")
+        page.follow("Configure each node")
+        run(shell, "vault token revoke -self && export VAULT_TOKEN=root")  # the operator logs out
         run(shell, f"echo \"ca_file = '$VAULT_CACERT'\" >> {data}/atoll.toml")
         page.follow("Move the key")
         retired, wrapped = json.loads((data / "cluster.json").read_text())["encryption_secrets"]
@@ -336,7 +339,9 @@ def test_vault(tmp_path):
             assert not files_with(form, data)
 
         assert "last_renewal" in run(shell, f"vault token lookup $(cat {token})")
+        assert "master key" not in shell.run("atoll health")[1]
         run(shell, f"vault token revoke $(cat {token})")
+        wait_for(lambda: f"write a new token to {token}" in shell.run("atoll health")[1], 120)
         before = state_of(s3, "all")
         assert "permission denied" in run(shell, "atoll encryption rotate", 2)
         assert "permission denied" in run(shell, "atoll cluster restart", 2)
@@ -346,7 +351,7 @@ def test_vault(tmp_path):
             with pytest.raises(ClientError) as refusal:
                 request(Bucket="all", Key="a")
             assert refusal.value.response["ResponseMetadata"]["HTTPStatusCode"] == 503
-        run(shell, f"vault token create -policy=atoll -field=token > {token}")
-        wait_for(lambda: "master key" not in shell.run("atoll health")[1], 60)
+        run(shell, f"vault token create -policy=atoll -orphan -ttl=3h -field=token > {token}")
+        wait_for(lambda: "the token expires in 3 h" in shell.run("atoll health")[1], 60)
         assert state_of(s3, "all") == before
         qemu_io(attach(shell, "disk"), "write -P 0xa7 0 1M", "read -P 0xa7 0 1M")

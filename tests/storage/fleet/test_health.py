@@ -57,6 +57,7 @@ def summary(reasons):
         ({"duties": {"auditor": {"paused": True}}}, {}, WARNING, ["paused"]),
         ({"state": "silent"}, {"state": "silent"}, WARNING, ["node_down", "device_down"]),
         ({"troubles": ["worker-0: starting"]}, {}, WARNING, ["node_trouble"]),
+        ({"key_warning": "the token expires in 3 h"}, {}, WARNING, ["master_key_at_risk"]),
         ({"is_in_maintenance": True}, {}, WARNING, ["maintenance"]),
         ({"clock_ahead_s": -6}, {}, WARNING, ["clock"]),
         ({}, {"state": "filling"}, WARNING, ["device_filling"]),
