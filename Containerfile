@@ -24,7 +24,8 @@ FROM runtime AS trimmed
 COPY --from=build /opt/atoll /opt/atoll
 COPY container/bin/ /usr/local/bin/
 COPY container/trim.sh /
-RUN sh /trim.sh && rm /trim.sh && ln -s /opt/atoll/bin/atoll /usr/local/bin/ && mkdir -m 1777 /data
+# A new named volume inherits the mode of its mount point, which lets any uid write to it.
+RUN sh /trim.sh && rm /trim.sh && mkdir -p -m 1777 /data /bitnami/minio/data
 
 # One layer, so that the removed files take no space.
 FROM scratch

@@ -33,7 +33,7 @@ from storage.s3.addressing import Addressing, read_address
 from storage.s3.attributes.versions import asked_version
 from storage.s3.configuration import Configurations
 from storage.s3.control import S3Control
-from storage.s3.cors import CORS_POINTER, allow_any_origin, let_page_read
+from storage.s3.cors import CORS_POINTER, allow_origins, let_page_read
 from storage.s3.encryption.keyring import Keyring
 from storage.s3.errors import S3Error, error_document
 from storage.s3.events import watches
@@ -133,6 +133,7 @@ class S3App:
         self._region = settings.region.encode("ascii")
         self.addressing = Addressing(settings.domains + settings.website_domains)
         self._is_like_minio = settings.minio_compatibility
+        self._cors_origins = settings.cors_origins
         self.services = services = Services(
             engine,
             multipart,
@@ -200,11 +201,11 @@ class S3App:
         if host_bucket and self._sites.bucket_of_host(host):
             return await self._sites.answer(request, host_bucket)
         address = request.address = read_address(host_bucket, request.raw_path)
-        if self._is_like_minio:
-            allow_any_origin(request)
-            if address.key.startswith("/"):
-                key = self.services.settings.stored_key(address.key)
-                address = request.address = address._replace(key=key)
+        if self._cors_origins:
+            allow_origins(request, self._cors_origins)
+        if self._is_like_minio and address.key.startswith("/"):
+            key = self.services.settings.stored_key(address.key)
+            address = request.address = address._replace(key=key)
         if host_bucket:
             request.signed.host_bucket = host_bucket.encode("latin-1")
         if request.query_string:

@@ -181,16 +181,18 @@ def preflight(rules: tuple[CorsRule, ...], headers: Mapping[bytes, bytes]) -> li
     raise _forbidden(_NOT_ALLOWED, method)
 
 
-def open_rule(request: Request) -> CorsRule:
-    """Return MinIO's rule, which allows everything, also with credentials."""
-    return CorsRule((request.header(b"origin"),), _METHODS, ("*",), _EXPOSED, "")
+def default_rule(request: Request, origins: tuple[str, ...]) -> CorsRule:
+    """Return MinIO's rule, which allows some origins everything, also with credentials."""
+    origin = request.header(b"origin")
+    is_allowed = origin and any(_is_like(origin, pattern) for pattern in origins)
+    return CorsRule((origin,) if is_allowed else (), _METHODS, ("*",), _EXPOSED, "")
 
 
-def allow_any_origin(request: Request) -> None:
-    """Let any page read the response, unless `let_page_read` finds rules later."""
+def allow_origins(request: Request, origins: tuple[str, ...]) -> None:
+    """Let pages of these origins read the response, unless `let_page_read` finds rules later."""
     if request.method != "OPTIONS":
-        origin = request.header(b"origin")
-        allowed = open_rule(request).response_headers(origin, ()) if origin else []
+        rule = default_rule(request, origins)
+        allowed = rule.response_headers(rule.origins[0], ()) if rule.origins else []
         request.more_headers = [VARY, *allowed]
 
 
@@ -199,7 +201,7 @@ async def let_page_read(request: Request, configurations: Configurations) -> Non
     container = request.container
     if container is None or not pointer_of(container, KIND):
         return
-    request.more_headers = [VARY]  # the bucket's rules replace those of `allow_any_origin`
+    request.more_headers = [VARY]  # the bucket's rules replace those of `allow_origins`
     if b"origin" in request.headers:
         rules = await configurations.get(container, KIND, read_cors) or ()
         request.more_headers += headers_for(rules, request.method, request.headers)

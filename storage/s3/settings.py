@@ -13,6 +13,7 @@ from atoll.config import setting
 
 _REGION = re.compile(r"[a-z0-9-]{0,63}")
 _DOMAIN = re.compile(r"[a-z0-9.-]{1,253}")
+_ORIGIN = re.compile(r"[\w.:/*\[\]+-]+", re.ASCII)
 _DEFAULT_DOMAINS = ("s3.localhost", "localhost")
 
 
@@ -22,6 +23,11 @@ def _check_region(region: str) -> str | None:
 
 def _check_domains(domains: tuple[str, ...]) -> str | None:
     return None if all(map(_DOMAIN.fullmatch, domains)) else "must be domain names in lower case"
+
+
+def _check_origins(origins: tuple[str, ...]) -> str | None:
+    is_valid = all(_ORIGIN.fullmatch(one) and one.count("*") <= 1 for one in origins)
+    return None if is_valid else "must be origins such as https://*.example, with at most one star"
 
 
 _OWNERSHIPS = ("BucketOwnerEnforced", "BucketOwnerPreferred", "ObjectWriter")
@@ -80,8 +86,15 @@ class S3Settings:
     minio_compatibility: bool = setting(
         False,
         "Whether to behave like MinIO where it differs from AWS: AssumeRole needs no role, buckets "
-        "without CORS rules allow any origin, keys lose leading slashes, chunks may be small, "
-        "creating a bucket twice is an error, and `localhost` is not among the default `domains`.",
+        "without CORS rules allow any origin by default, keys lose leading slashes, chunks may be "
+        "small, creating a bucket twice is an error, and `localhost` is not among the default "
+        "`domains`.",
+    )
+    cors_origins: tuple[str, ...] = setting(
+        (),
+        "Origins whose pages may use buckets without CORS rules; each may contain one `*`. If it "
+        "is empty, none may, or all with `minio_compatibility`.",
+        check=_check_origins,
     )
     loopback_is_secure: bool = setting(
         True,
@@ -172,6 +185,8 @@ class S3Settings:
         """Fill in the defaults that depend on other settings."""
         if self.minio_compatibility and self.domains is _DEFAULT_DOMAINS:
             object.__setattr__(self, "domains", _DEFAULT_DOMAINS[:1])
+        if self.minio_compatibility and not self.cors_origins:
+            object.__setattr__(self, "cors_origins", ("*",))
         if self.region_aliases is None:
             object.__setattr__(self, "region_aliases", not self.region)
         object.__setattr__(self, "region", self.region or DEFAULT_REGION)

@@ -25,6 +25,7 @@ USER, PASSWORD = "operator", "correct-horse"
 ROOT_KEY = {"MINIO_ROOT_USER": USER, "MINIO_ROOT_PASSWORD": PASSWORD}
 _MOUNTS = """
     mount --bind -o ro "$FILES" root; mount --bind data root/data; mount -t tmpfs dev root/dev
+    [ ! -d bitnami ] || mount --bind bitnami root/bitnami
     for name in null zero urandom; do
         touch root/dev/$name; mount --bind /dev/$name root/dev/$name
     done

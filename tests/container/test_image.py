@@ -56,6 +56,17 @@ def upload_in_console():
         walk.go("a.txt")
 
 
+@pytest.mark.parametrize("uid", [0, 12345])
+def test_bitnamis_volume(image, uid):
+    image.uid = uid
+    (volume := image.folder / "bitnami").mkdir()
+    volume.chmod(0o1777)
+    with image.running(*image.config["Cmd"]):
+        assert USER in image.execute("atoll key list")
+    assert (volume / "minio/data/.atoll/cluster.json").exists()
+    assert not list((image.folder / "data").iterdir())
+
+
 def test_https_on_another_port(image):
     certificate, folder = trustme.CA().issue_cert("localhost"), image.folder / "data"
     certificate.cert_chain_pems[0].write_to_path(folder / "public.crt")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from storage.s3.cors import KIND, open_rule, preflight, read_cors
+from storage.s3.cors import KIND, default_rule, preflight, read_cors
 from storage.s3.names import missing_bucket
 from storage.s3.request import Request
 from storage.s3.response import Response
@@ -24,7 +24,7 @@ class Preflights:
 
     def __init__(self, services: Services) -> None:
         self._names = services.names
-        self._is_open = services.settings.minio_compatibility
+        self._origins = services.settings.cors_origins
         self._configurations = services.configurations
 
     def handlers(self) -> Mapping[str, Handler]:
@@ -34,10 +34,10 @@ class Preflights:
     async def answer(self, request: Request) -> Response:
         """Answer a preflight. It needs no authentication."""
         container = await self._names.find(request.bucket, None)
-        if container is None and not self._is_open:
+        if container is None and not self._origins:
             raise missing_bucket(request.bucket)
         rules = None
         if container is not None:
             rules = await self._configurations.get(container, CORS.name, read_cors)
-        default = (open_rule(request),) if self._is_open else ()
+        default = (default_rule(request, self._origins),) if self._origins else ()
         return Response(200, preflight(rules or default, request.headers))

@@ -44,6 +44,19 @@ async def test_cors_is_open_until_a_bucket_has_rules(root, is_on):
     assert await allowed() == {None}
 
 
+@pytest.mark.parametrize("origin", ["http://app", "https://a.example", "http://app.evil", "*"])
+async def test_cors_origins_limit_buckets_without_rules(is_on, origin):
+    origins = ("http://app", "https://*.example")
+    async with s3_api(S3Settings(minio_compatibility=is_on, cors_origins=origins)) as s3:
+        root = s3.clients["test:tester"]
+        await root.call("CreateBucket", Bucket="photos")
+        headers = {"origin": origin, "access-control-request-method": "PUT"}
+        expected = origin if origin.endswith(("app", "example")) else None
+        for method, path in (("OPTIONS", "/photos/a"), ("PUT", "/photos/a"), ("GET", "/")):
+            answer = await root.request(method, path, "", headers)
+            assert answer.get("access-control-allow-origin") == expected
+
+
 async def test_small_chunks(root, is_on):
     await root.call("PutBucketAcl", Bucket="photos", ACL="public-read-write")
     headers = {

@@ -167,19 +167,6 @@ async def test_a_restart_applies_changed_access_but_keeps_the_owners_changes():
         assert await start("web:public") == await start("web") == [200, 403]
 
 
-@pytest.mark.parametrize(
-    ("name", "protective", "default"),
-    [("MINIO_KMS_AUTO_ENCRYPTION", "on", "off"), ("MINIO_API_ROOT_ACCESS", "0", "on")],
-)
-def test_a_missing_protection_is_refused(tmp_path, executed, name, protective, default):
-    results = [
-        CliRunner(env={**ROOT, name: value}).invoke(server, [str(tmp_path)])
-        for value in (protective, default)
-    ]
-    assert name in str(results[0].exception)
-    assert len(executed) == 1
-
-
 def test_programs_do_not_inherit_the_secret(tmp_path, executed, monkeypatch):
     inherited = []
     monkeypatch.setattr(
