@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from atoll.cluster import FILE_NAME as CLUSTER_FILE
+from atoll.data_folder import refuse_minio_data
 from storage.minio.environment import FOLDER_VARIABLES, variable, warn
 
 SUBFOLDER: Final = ".atoll"
@@ -34,6 +35,9 @@ def choose_folder(requested: Path, environment: Mapping[str, str]) -> Path:
 
     A setup for Bitnami's image has no command, so the image's own names /data. A store that is
     already there always stays in use.
+
+    Raises:
+        OperatorError: neither folder has a store, and one has MinIO's data.
     """
     volume = _find_volume(environment) if requested == IMAGE_FOLDER else None
     for name in FOLDER_VARIABLES:
@@ -42,12 +46,23 @@ def choose_folder(requested: Path, environment: Mapping[str, str]) -> Path:
     if volume is None or volume == requested:
         return requested
     if _has_store(requested):
-        warn(
-            f"the volume at {volume} is not used, because {requested} already has a store; "
-            "to move the store, see docs/how-to/replace-minio.md"
+        is_second = os.path.lexists(volume / SUBFOLDER / CLUSTER_FILE)
+        reason = f"{requested} already has a store; " + (
+            f"the volume has another store, which the command `server {volume}` serves"
+            if is_second
+            else "to move the store, see docs/how-to/replace-minio.md"
         )
-        return requested
-    return volume
+    elif _has_store(volume):
+        return volume
+    else:
+        for folder in (requested, volume):  # an empty store would hide MinIO's data in either
+            refuse_minio_data(folder)
+        where = _temporary_location(volume)
+        if not where or _temporary_location(requested):
+            return volume
+        reason = f"it is {where}, and {requested} outlives the container"
+    warn(f"the volume at {volume} is not used, because {reason}")
+    return requested
 
 
 def has_bitnami_volume() -> bool:
@@ -57,22 +72,24 @@ def has_bitnami_volume() -> bool:
 
 def warn_unless_persistent(folder: Path) -> None:
     """Warn if the data in a folder would end with the container."""
+    if where := _temporary_location(folder):
+        point = folder.parent if folder.name == SUBFOLDER else folder
+        warn(
+            f"{folder} is {where}, so a new container may start without its data; "
+            f"mount a named volume or a folder of the host at {point}"
+        )
+
+
+def _temporary_location(folder: Path) -> str:
+    """Return where a folder is if it may end with the container, and otherwise an empty string."""
     mount = _mount_of(folder)
     if mount is None:
-        where = "not on a mounted volume"
-    elif mount.kind in ("tmpfs", "ramfs"):
-        where = "in memory"
-    elif _ANONYMOUS.search(mount.source):
-        where = "on an anonymous volume"
-    elif "/kubernetes.io~empty-dir/" in mount.source:
-        where = "on an emptyDir volume"
-    else:
-        return
-    point = folder.parent if folder.name == SUBFOLDER else folder
-    warn(
-        f"{folder} is {where}, so a new container may start without its data; "
-        f"mount a named volume or a folder of the host at {point}"
-    )
+        return "not on a mounted volume"
+    if mount.kind in ("tmpfs", "ramfs"):
+        return "in memory"
+    if _ANONYMOUS.search(mount.source):
+        return "on an anonymous volume"
+    return "on an emptyDir volume" if "/kubernetes.io~empty-dir/" in mount.source else ""
 
 
 def _has_store(folder: Path) -> bool:

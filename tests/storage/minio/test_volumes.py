@@ -85,6 +85,30 @@ def test_an_existing_store_is_never_hidden(container, store, beside):
     flags, printed = container.start()
     assert flags["--data"] == str(container.data / (".atoll" if "/" in store else ""))
     assert f"{container.bitnami} is not used" in printed
+    assert ("has another store" in printed) == (beside == ".atoll/cluster.json")
+
+
+def test_a_variable_does_not_bypass_the_refusal_of_minios_data(container):
+    create(container.data / ".minio.sys/format.json")
+    inner = container.data / "minio"  # MinIO ignored the variable, which named a path on the host
+    flags, printed = container.start(MINIO_DATA_DIR=str(inner))
+    assert flags is None
+    assert f"{container.data} holds MinIO's data" in printed
+    create(inner / ".atoll/cluster.json")
+    assert container.start(MINIO_DATA_DIR=str(inner))[0]["--data"] == f"{inner}/.atoll"
+
+
+@pytest.mark.parametrize("mount", [(ANONYMOUS,), ("/", "tmpfs")])
+def test_a_named_volume_is_not_left_for_one_that_ends_with_the_container(container, mount):
+    container.mount(container.data)
+    container.mount(container.bitnami, *mount)
+    flags, printed = container.start()
+    assert flags["--data"] == f"{container.data}/.atoll"
+    assert f"{container.bitnami} is not used" in printed
+    create(container.bitnami / ".minio.sys/format.json")
+    assert f"{container.bitnami} holds MinIO's data" in container.start()[1]
+    (container.bitnami / ".minio.sys").rename(container.bitnami / ".atoll")
+    assert container.start()[0]["--data"] == f"{container.bitnami}/.atoll"
 
 
 def test_minios_data_in_bitnamis_volume_is_left_alone(container):
