@@ -15,6 +15,7 @@ from atoll.feature_record import read_record
 from atoll.privileges.users import owner_of
 from atoll.world import Disk, DiskError, World
 from storage.data_folder import StorageFolder
+from storage.device.file_system import check_file_system
 from storage.device.folder import DeviceDescription, DeviceFolder
 from storage.device.index_compaction import Compaction, CompactionError
 from storage.device.index_environment import delete_index, spare_folder
@@ -109,6 +110,7 @@ def move_index(
     try:
         _delete_previous(disk, device, previous, source)
         if source != target:
+            check_file_system(disk, parent or target)
             with closing(_open(device, description)) as index:
                 _check_space(world, index, parent or target, reserve_bytes)
                 if parent is not None:

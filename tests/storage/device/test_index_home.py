@@ -11,7 +11,7 @@ from click.testing import CliRunner
 from atoll.cluster import read_cluster
 from atoll.errors import OperatorError, RefusedError
 from atoll.feature_record import activate_all
-from atoll.world import DiskError
+from atoll.world import DiskError, FileFeature
 from storage.device.folder import LOOKS_FAILED_MAX, DeviceFolder, FolderWatch
 from storage.device.memory_index import MemoryIndex
 from storage.fleet.devices import format_device
@@ -138,6 +138,19 @@ def test_a_move_may_fail_at_any_step(folders, monkeypatch, tmp_path):
         assert device.index_folder(device.read()).resolve() == location
         assert [one.parent for one in tmp_path.rglob("data.mdb")] == [location]
     assert "index_id" not in (device.root / "device.json").read_text()
+
+
+def test_no_index_moves_to_a_file_system_that_its_device_would_refuse(folders, monkeypatch):
+    data, ssd, _ = folders
+    (device,) = create(data, 1)
+
+    def missing_features(_, path):
+        return {FileFeature.DELETED_FILES: "gone"} if path.is_relative_to(ssd) else {}
+
+    monkeypatch.setattr(type(WORLD.disk), "missing_features", missing_features)
+    with pytest.raises(OperatorError, match="its file system lacks reading open files"):
+        move_index(WORLD, data, 0, ssd, 0)
+    assert (device.read().index_id, list(ssd.iterdir())) == ("", [])
 
 
 def test_salvage_and_the_upgrade_gate(folders):
