@@ -22,7 +22,7 @@ MUST_AGREE: Final = (
     *("storage.reclaim_age_s", "storage.clock_drift_ms_max", "storage.shard_rows_max"),
     *("storage.handoff_delay_s", "transit.mount", "transit.key_name"),
     *("s3.region*", "s3.*_targets", "s3.lifecycle_day_s", "s3.buckets_max", "s3.signature_v2"),
-    *("s3.ownership_default", "s3.minio_compatibility", "s3.sse_c_requires_tls"),
+    *("s3.ownership_default", "s3.minio_compatibility", "s3.sse_c_requires_tls", "s3.cors_origins"),
     *("swift.*_name_bytes_max", "swift.metadata_*", "swift.forbidden_*", "swift.service_*"),
     *("swift.read_only*", "swift.writable_accounts", "swift.slo_*"),
     *("identity.*_roles", "identity.reseller_role", "compute.evacuates"),

@@ -70,6 +70,11 @@ def test_every_setting_can_be_shown_and_no_secret_is():
             assert "hush" not in display_value(config, name)
 
 
+def test_cors_origins_must_agree():
+    config = config_of({"s3.cors_origins": ["https://app.example"]})
+    assert list(setting_fingerprints(config, CLUSTER)) == ["s3.cors_origins"]
+
+
 def test_only_settings_that_must_agree_are_named():
     nodes = {
         "a": {"storage.object_encryption": True, "log.level": "debug"},
