@@ -30,6 +30,7 @@ help:
 	@echo "make check    lint, and the quick tests of changed packages; under 2 minutes"
 	@echo "make test     lint, and the tests that need no root, server or guest; under 10 minutes"
 	@echo "make test-full  the other tests, except the long ones; needs root, installs Debian packages"
+	@echo "make run-test, make run-test-full  their tests alone, without lint and without compiling"
 	@echo "make record-costs  write tests/costs.txt from the last run of these two"
 	@echo "make coverage branch coverage of these two, in build/coverage"
 	@echo "make test-long  clusters under faults, real guests, tempest and OpenTofu; takes hours, resumes"
