@@ -25,6 +25,9 @@ REPLICA = "x-s3-replica"
 REPLICATED = "x-s3-replicated"
 """In an object's system metadata: the destinations that have it, with its version there."""
 
+REPLICA_ETAGS = "x-s3-replica-etags"
+"""In an object's system metadata: the ETag that each destination gave its replica."""
+
 REPLICATED_ETAG = "x-s3-replicated-etag"
 """In a symlink's or dynamic manifest's system metadata: the ETag of the data that was sent."""
 

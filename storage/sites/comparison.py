@@ -1,7 +1,7 @@
 """Compares a bucket with a destination of its replication rules, without reading any content.
 
 The listings decide for most keys. Encryption and Swift's references give a replica another ETag;
-then the version id that was recorded when it was sent identifies it.
+then the version id or the ETag that was recorded when it was sent identifies it.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from storage.s3.attributes.etags import s3_etag
 from storage.s3.attributes.tags import tags_of
 from storage.s3.marks import REPLICATION_STATUS
 from storage.s3.replication.configuration import Rule, rules_for
-from storage.s3.replication.progress import sent_to
+from storage.s3.replication.progress import replica_etags, sent_to
 from storage.s3.replication.receiving import origin_of
 from storage.sites.equal_pages import skip_equal
 from storage.sites.listings import side_by_side
@@ -140,10 +140,13 @@ class Comparison:
         is_reference = is_link(record) or OBJECT_MANIFEST in record.system
         if record.size_bytes != replica.size_bytes and not is_reference:
             return False
-        # Without versions at the destination, nothing identifies a replica with another ETag.
+        if s3_etag(record.etag, record.system) == replica.etag:
+            return True
+        if recorded := replica_etags(record.system).get(self._arn):
+            return recorded == replica.etag
+        # 0.4.0 recorded no ETag, so without versions only the size identifies such a replica.
         is_opaque = is_reference or record.is_sealed or bool(record.manifest_size_bytes)
-        is_same = s3_etag(record.etag, record.system) == replica.etag
-        return is_same or (is_opaque and version == NULL and sent in ("", NULL))
+        return is_opaque and version == NULL and sent in ("", NULL)
 
 
 def _are_listed_alike(entries: list[VersionEntry], theirs: list[ObjectRecord]) -> bool:

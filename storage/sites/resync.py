@@ -21,7 +21,7 @@ from storage.model.object import ObjectRecord
 from storage.model.timestamp import ZERO, Timestamp
 from storage.proxy.engine import Engine
 from storage.proxy.policy_moves import read_again
-from storage.s3.replication.progress import noting_sent
+from storage.s3.replication.progress import noting_sent, with_replica_etag
 from storage.s3.replication.remote import parse_target
 from storage.s3.replication.replicator import Replicator
 
@@ -84,5 +84,6 @@ class Resync:
                 created=Timestamp(position.to_bytes(8) + started[8:]),
                 is_null=False,
             )
-            marks = noting_sent({}, self.arn, source_version(remote), [self.arn])
+            etags = with_replica_etag({}, self.arn, remote.etag)
+            marks = noting_sent(etags, self.arn, source_version(remote), [self.arn])
             await self.copier.copy(self.remote.source, remote, ZERO, local, marks)

@@ -46,3 +46,19 @@ async def unsent_before(
             unsent.append(marker)
         if len(versions) < PAGE:
             return unsent[::-1]
+
+
+async def is_replaced(
+    engine: Engine, bucket: ContainerRecord, record: ObjectRecord, arn: str
+) -> bool:
+    """Return whether a newer version than a record was sent to a destination."""
+    name, query = record.name, VersionQuery(PAGE, prefix=record.name)
+    while page := await engine.list_versions(bucket, query):
+        for entry in page:
+            if entry.name != name or entry.version == record.version_id:
+                return False
+            newer = await engine.object(bucket, name, entry.version)
+            if newer is not None and arn in sent_to(newer.system):
+                return True
+        query = VersionQuery(PAGE, name, page[-1].version, name)
+    return False

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from urllib.parse import parse_qsl, urlencode
 
-from storage.s3.marks import REPLICA, REPLICATED, REPLICATION_STATUS
+from storage.s3.marks import REPLICA, REPLICA_ETAGS, REPLICATED, REPLICATION_STATUS
 
 SUPERSEDED = "-"
 """Stored instead of a version if the other store refused it, because it has something newer."""
@@ -18,6 +18,18 @@ def sent_to(system: Mapping[str, str]) -> dict[str, str]:
         system: the object's system metadata.
     """
     return dict(parse_qsl(system.get(REPLICATED, ""), keep_blank_values=True))
+
+
+def replica_etags(system: Mapping[str, str]) -> dict[str, str]:
+    """Return the ETag of an object's replica at each destination. 0.4.0 recorded none."""
+    return dict(parse_qsl(system.get(REPLICA_ETAGS, "")))
+
+
+def with_replica_etag(system: Mapping[str, str], arn: str, etag: str) -> Mapping[str, str]:
+    """Return an object's system metadata with its replica's ETag, which need not be an MD5."""
+    if not etag:
+        return system
+    return {**system, REPLICA_ETAGS: urlencode(replica_etags(system) | {arn: etag})}
 
 
 def noting_sent(

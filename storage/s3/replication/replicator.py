@@ -34,7 +34,7 @@ from storage.s3.events.task import (
     ErrandRefusedError,
 )
 from storage.s3.marks import REPLICA, REPLICATION_STATUS
-from storage.s3.replication.backlog import is_unsent, unsent_before
+from storage.s3.replication.backlog import is_replaced, is_unsent, unsent_before
 from storage.s3.replication.configuration import REPLICATION, parse_replication, rules_for
 from storage.s3.replication.deferred import DeferredChanges
 from storage.s3.replication.parts import DEFAULT_LIMITS, PartLimits
@@ -43,6 +43,7 @@ from storage.s3.replication.progress import (
     noting_failure,
     noting_sent,
     sent_to,
+    with_replica_etag,
     without_outcome,
 )
 from storage.s3.replication.receiving import Origin, origin_of
@@ -267,7 +268,7 @@ class Replicator:
         sender = self._tracks[arn][_track_of(record.name)].sender
         try:
             content = await content_to_send(self._engine, bucket, record, wall_s(self._clock))
-            became = await sender.send_object(content, origin)
+            became, etag = await sender.send_object(content, origin)
         except (SealedError, PayloadLostError) as error:
             raise ErrandRefusedError(str(error)) from error
         except ObjectMissingError as error:
@@ -277,7 +278,8 @@ class Replicator:
 
         def note_outcome(old: Mapping[str, str]) -> dict[str, str]:
             old = old if origin is None else without_outcome(old, arn)
-            return noting_sent(with_sent_etag(old, content.record), arn, became, wanted)
+            old = with_replica_etag(with_sent_etag(old, content.record), arn, etag)
+            return noting_sent(old, arn, became, wanted)
 
         system = await self._note(bucket, record.name, record.version_id, note_outcome)
         if became == SUPERSEDED:
@@ -331,7 +333,22 @@ class Replicator:
                 return
             await self._send_earlier(bucket, current, arn)
             await sender.send_marker(current)
+            await self._resend_if_newer(bucket, current, arn)
         self._count("replicated", 1)
+
+    async def _resend_if_newer(
+        self, bucket: ContainerRecord, marker: ObjectRecord, arn: str
+    ) -> None:
+        """Send a version that followed a marker, whose deletion may have removed its replica.
+
+        Another node's keeper may have sent it first, and only another Atoll keeps the order.
+        """
+        newer = await self._engine.object(bucket, marker.name)
+        if newer is None or not newer.is_data or newer.created < marker.created:
+            return
+        if arn in (arns := await self._destinations(bucket, newer, tags_of(newer))):
+            await self._send_earlier(bucket, newer, arn)
+            await self._transfer(bucket, newer, arn, arns)
 
     async def _send_change(self, bucket: ContainerRecord, event: Event, arn: str) -> None:
         """Send a change of a version's metadata, if the version itself is replicated."""
@@ -347,6 +364,8 @@ class Replicator:
             became = SUPERSEDED if record is None else sent_to(record.system).get(arn, SUPERSEDED)
             if record is None or became == SUPERSEDED:
                 return
+            if became in ("", "null") and await is_replaced(self._engine, bucket, record, arn):
+                return  # without a version id, the request would change the newer replica
             await _CHANGES[event.kind.partition(":")[0]](sender, record, became)
             latest = await read()
         if latest is not None and latest.system != record.system:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 from atoll.aws.xml import XmlError, document, parse
 from atoll.log import get_logger
 from atoll.world import World, wall_s
@@ -19,6 +21,7 @@ from storage.s3.attributes.retention import format_date, retention_of
 from storage.s3.attributes.tags import TAGS, tags_of, to_xml
 from storage.s3.encryption.seal import Mode, seal_of
 from storage.s3.events.task import (
+    ErrandDeclinedError,
     ErrandFailedError,
     ErrandHopelessError,
     ErrandRefusedError,
@@ -40,6 +43,13 @@ _SENT_HEADERS = (
 log = get_logger(part="replication")
 
 
+class Receipt(NamedTuple):
+    """The version id and ETag of a replica; each is empty if the destination did not send it."""
+
+    version: str
+    etag: str = ""
+
+
 class Sender:
     """Sends to one destination.
 
@@ -59,8 +69,8 @@ class Sender:
         self._remote = remote
         self._limits = limits
 
-    async def send_object(self, content: ObjectContent, origin: Origin | None = None) -> str:
-        """Send a version with all its attributes; return its version id at the destination.
+    async def send_object(self, content: ObjectContent, origin: Origin | None = None) -> Receipt:
+        """Send a version with all its attributes.
 
         On cancel: it may have arrived or not. It may safely be sent again.
 
@@ -79,7 +89,7 @@ class Sender:
                 raise
             raise BrokenReferenceError(f"the target of {record.name} was replaced") from error
 
-    async def _send_content(self, content: ObjectContent, origin: Origin) -> str:
+    async def _send_content(self, content: ObjectContent, origin: Origin) -> Receipt:
         record, headers = content.named, self._headers(content) | {HEADER: str(origin)}
         source = Source(content, await content.manifest())
         spans = source.parts(self._limits)
@@ -93,14 +103,14 @@ class Sender:
             raise ErrandFailedError("the destination is not there")
         version = answer.headers.get("x-amz-version-id", "")
         if answer.status == 412:
-            return version or SUPERSEDED
+            return Receipt(version or SUPERSEDED)
         if ACL in record.system:
             await self.send_acl(record, version)
-        return version
+        return Receipt(version, answer.headers.get("etag", "").strip('"'))
 
     async def send_marker(self, marker: ObjectRecord, origin: Origin | None = None) -> None:
         """Delete an object at the destination, as it was deleted here, if it still exists."""
-        if (await self._remote.ask("GET", marker.name, {"tagging": ""})).status != 404:
+        if await self._exists(marker.name):
             headers = {HEADER: str(origin or origin_of(marker))}
             await self._remote.ask("DELETE", marker.name, None, headers)
 
@@ -143,6 +153,17 @@ class Sender:
         """Use another address or key. No request may be running."""
         former, self._remote = self._remote, remote
         await former.aclose()
+
+    async def _exists(self, key: str) -> bool:
+        """Return whether the destination has a current object; raises if it does not say."""
+        try:
+            return (await self._remote.ask("HEAD", key)).status != 404
+        except ErrandDeclinedError as refusal:
+            # A key that may not read objects may still read tags, but not every store has those.
+            try:
+                return (await self._remote.ask("GET", key, {"tagging": ""})).status != 404
+            except ErrandRefusedError:
+                raise refusal from None
 
     async def _change(
         self,

@@ -100,13 +100,14 @@ async def _complete(
         return done
     with suppress(ErrandFailedError):  # a slow answer began before there was a version
         held = await remote.ask("HEAD", key)
-        if held.headers.get("etag", "").strip('"') == _etag(etags):
+        etag = done.headers.get("etag", "").strip('"') or _etag(etags)
+        if etag and held.headers.get("etag", "").strip('"') == etag:
             return held
     return done
 
 
 def _told(answer: HttpAnswer) -> HttpAnswer:
-    """Return the answer to a completion, with the status from its document.
+    """Return the answer to a completion, with the status and ETag from its document.
 
     S3 may report an error after status 200 ("CompleteMultipartUpload", Amazon S3 API Reference).
 
@@ -119,8 +120,8 @@ def _told(answer: HttpAnswer) -> HttpAnswer:
     try:
         code = parse(answer.body.lstrip(), "Error").value("Code") or ""
     except XmlError:
-        _read(answer, "CompleteMultipartUploadResult", "ETag")
-        return answer
+        etag = _read(answer, "CompleteMultipartUploadResult", "ETag")
+        return answer._replace(headers={**answer.headers, "etag": etag})
     if code in _STATUSES:
         return answer._replace(status=_STATUSES[code])
     failure = ErrandFailedError if code in _PASSING else ErrandRefusedError
