@@ -81,6 +81,8 @@ PUBLICATION = ReleaseFeature(
     "publication", "0.5.0", Scope.CLUSTER, "buckets that are published through both APIs"
 )
 """The node obeys `storage.s3.access.publication.PUBLISHED`."""
+SITE_MARKS = ReleaseFeature("site-marks", "0.5.0", Scope.CLUSTER, "checks for restored sites")
+"""The site's record has the fields of `storage.sites.marks`, and workers serve the call `mark`."""
 
 FEATURES = declared_in(globals())  # declare features above this line
 CLUSTER_FEATURES = tuple(one for one in FEATURES if one.scope is Scope.CLUSTER)

@@ -13,6 +13,8 @@ from storage.node.documents import ATTEMPTS_MAX, ClusterDocument
 from storage.proxy.engine import Engine
 
 _DOCUMENT: Final = ClusterDocument("site", "application/x-atoll-site-1")
+_MARK_FIELDS: Final = ("mark", "proposed", "is_marked", "rollback", "needs_review")
+"""0.4.0 cannot read these. They are stored only when they are set, which needs `SITE_MARKS`."""
 
 
 class Role(StrEnum):
@@ -24,6 +26,28 @@ class Role(StrEnum):
     JOINING = "joining"
     STANDBY = "standby"
     PROMOTING = "promoting"
+
+
+class Rollback(StrEnum):
+    """Which site went back in time."""
+
+    NONE = ""
+    STANDBY = "standby"
+    PRIMARY = "primary"
+
+
+class Mark(NamedTuple):
+    """A point in the common history of two sites; see `storage.sites.marks`.
+
+    Attributes:
+        number: counts the marks. It only tells which site is behind, because a restore repeats it.
+        nonce: random.
+        branch: changes after each rollback of the primary.
+    """
+
+    number: int = 0
+    nonce: str = ""
+    branch: str = ""
 
 
 class Checkpoint(NamedTuple):
@@ -54,7 +78,7 @@ class SiteRecord(NamedTuple):
     """The stored document.
 
     Attributes:
-        since_ms: when the role began.
+        since_ms: when the role began, or the primary's last rollback was noticed.
         accounts: the followed accounts; none for all.
         peer: the other cluster's id. It stays after a promotion, for failing back.
         secret: shared with the other site; sealed.
@@ -66,6 +90,10 @@ class SiteRecord(NamedTuple):
         keeps_from_ms: until that has ended, later writes of this site are set aside, not lost.
         has_recovered: whether anything was set aside since this site became a standby.
         former: the URL, authorities and sealed secret of a primary that is still to be demoted.
+        mark, proposed: what both sites have stored, and what the standby is replacing it with.
+        is_marked: false if the standby has applied changes for which the primary stored no mark.
+        rollback: set until the full comparison has ended. The primary has it from the standby.
+        needs_review: data was set aside after a rollback, and no operator has acknowledged that.
     """
 
     role: Role = Role.ALONE
@@ -88,6 +116,11 @@ class SiteRecord(NamedTuple):
     problem: str = ""
     has_recovered: bool = False
     former: Sequence[str] | None = None
+    mark: Mark = Mark()
+    proposed: Mark | None = None
+    is_marked: bool = False
+    rollback: Rollback = Rollback.NONE
+    needs_review: bool = False
 
     @property
     def is_writable(self) -> bool:
@@ -109,6 +142,9 @@ async def read_site(engine: Engine) -> tuple[SiteRecord, bytes]:
         accounts=tuple(record.accounts),
         checkpoint=Checkpoint(*record.checkpoint),
         scan=None if record.scan is None else ScanPosition(*record.scan),
+        mark=Mark(*record.mark),
+        proposed=None if record.proposed is None else Mark(*record.proposed),
+        rollback=Rollback(record.rollback),
     ), write_id
 
 
@@ -117,7 +153,12 @@ async def update_site(engine: Engine, change: Callable[[SiteRecord], SiteRecord]
     for _ in range(ATTEMPTS_MAX):
         record, write_id = await read_site(engine)
         record = change(record)
-        if await _DOCUMENT.replace(engine, record._asdict(), write_id):
+        fields = {
+            name: value
+            for name, value in record._asdict().items()
+            if name not in _MARK_FIELDS or value != SiteRecord._field_defaults[name]
+        }
+        if await _DOCUMENT.replace(engine, fields, write_id):
             return record
     raise _DOCUMENT.contended()
 

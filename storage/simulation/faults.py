@@ -82,7 +82,12 @@ SLOW_KINDS = {SLOW_DEVICE: "disk is slow", SLOW_LINK: "a connection breaks"}
 """The same for `storage.simulation.slowness`."""
 SITES_APART = "the standby cannot reach its primary"
 LOGS_LOST = "a node loses its change logs"
-SITE_KINDS = {SITES_APART: "a node is cut off", LOGS_LOST: "a disk fills up"}
+STANDBY_RESTORED = "the standby is restored from a copy"
+SITE_KINDS = {
+    SITES_APART: "a node is cut off",
+    LOGS_LOST: "a disk fills up",
+    STANDBY_RESTORED: "a node loses power",
+}
 """The same for `storage.simulation.standby`."""
 DATA = StorageFolder(Path("/data"))
 _DEVICES = DATA.devices.name

@@ -20,13 +20,21 @@ from storage.duties.failures import EXPECTED
 from storage.model.object import NULL_VERSION
 from storage.model.version_rows import VersionQuery
 from storage.node.decisions import read_payload
+from storage.node.site_record import Rollback
 from storage.simulation.checker import SPARE, VERSIONED, Checker, Name, ViolationError
 from storage.simulation.cluster import Cluster, Shape
 from storage.simulation.deaths import Deaths
 from storage.simulation.disasters import Disasters
 from storage.simulation.doors.exchange import ACCOUNT
 from storage.simulation.doors.site import ADDRESS
-from storage.simulation.faults import LOGS_LOST, SITES_APART, TRANSIENT_KINDS, FaultInjector
+from storage.simulation.faults import (
+    DATA,
+    LOGS_LOST,
+    SITES_APART,
+    STANDBY_RESTORED,
+    TRANSIENT_KINDS,
+    FaultInjector,
+)
 from storage.simulation.inspection import inspect_indexes
 from storage.simulation.process import OperationCutError
 from storage.sites.change_feed import ChangeFeed
@@ -63,6 +71,8 @@ class Standby:
         self._running = trio.CancelScope()
         self._moments: list[tuple[int, int]] = []
         self._checked_ms = self.checks = 0
+        self._is_following = False
+        self._rollbacks = {Rollback.NONE}
 
     async def run(self) -> None:
         """Run the site and check what it states, until `finish` or cancellation."""
@@ -86,6 +96,7 @@ class Standby:
 
         if day == self._first_day:
             await _retry(follow)
+            self._is_following = True
             if not day:
                 await _retry(self._compare)
 
@@ -96,6 +107,7 @@ class Standby:
             async with trio.open_nursery() as nursery:
                 for work in (self._faults.trouble, self._disasters.run, self._lose_logs):
                     nursery.start_soon(work)
+                nursery.start_soon(self._restore)
         finally:
             self._faults.is_quiet = True
 
@@ -125,6 +137,23 @@ class Standby:
                 with suppress(*_FAILURES):
                     await self._call(self._primary, lambda at: ChangeFeed(at.site).close_local())
 
+    async def _restore(self) -> None:
+        """Take a snapshot of the running standby, and put it back a little later."""
+        await trio.sleep(self._random.random() * LINK_PHASE_S_MAX)
+        machines = self._cluster.machines
+        copies = {
+            number: machine.copy(number) for machine in machines for number in machine.devices
+        }
+        await trio.sleep(self._random.random() * LINK_PHASE_S_MAX)
+        if self._is_following and self._primary.faults.happens(STANDBY_RESTORED, 0.7):
+            self._rollbacks.add(Rollback.STANDBY)
+            for machine in machines:
+                machine.cut_power()
+                for number in machine.devices:
+                    machine.set_back(number, copies[number])
+                for files in machine.disk.files, machine.disk.durable:
+                    files.pop(DATA.past, None)
+
     async def _record_moments(self) -> None:
         """Relate the time to the checker's order of events."""
         while True:
@@ -132,7 +161,10 @@ class Standby:
             await trio.sleep(INTERVAL_S / 2)
 
     async def _check_stated_time(self, operations: Operations) -> None:
-        complete_ms = (await operations.record()).complete_ms
+        record = await operations.record()
+        if record.rollback not in self._rollbacks:
+            raise ViolationError(f"the {record.rollback} is wrongly said to have gone back in time")
+        complete_ms = record.complete_ms
         if complete_ms > wall_ms(self._cluster.machines[0].clock):
             raise ViolationError(f"the standby states a time in the future: {complete_ms}")
         earlier = bisect_left(self._moments, (complete_ms, 0))
@@ -151,8 +183,8 @@ class Standby:
             for version in checker.versions(name):
                 if await store.object(container, name[1], version):
                     versions.setdefault(name, set()).add(version)
-            if name[0] in etags and (record := await store.object(container, name[1])):
-                etags[name[0]][name[1]] = record.etag
+            if name[0] in etags and (stored := await store.object(container, name[1])):
+                etags[name[0]][name[1]] = stored.etag
         self._faults.note("contents", f"are checked as a listing since {started}")
         checker.check_versions_listed(started, versions)
         for container_name, listed in etags.items():

@@ -10,20 +10,23 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass
 from operator import attrgetter
-from typing import Final
+from typing import Any, Final
 
 import trio
 
 from atoll.concurrency import gather
+from atoll.together import together
 from storage.duties.failures import isolate
 from storage.model.errors import UnavailableError
 from storage.model.sites import Subject, is_following
 from storage.model.timestamp import TIMESTAMP_SIZE_BYTES, milliseconds
-from storage.node.site_record import Checkpoint, ScanPosition, SiteRecord
+from storage.node.site_record import Checkpoint, Rollback, ScanPosition, SiteRecord
 from storage.sites.change_feed import Change, ChangePage
 from storage.sites.coverage import Coverage
 from storage.sites.credentials import Credential, inherit
 from storage.sites.exports import Exports
+from storage.sites.lease import Lease
+from storage.sites.marks import MarkedPrimary
 from storage.sites.mirror import Mirror, PostponedError
 from storage.sites.protocol import PrimaryClient, SiteReader
 from storage.sites.site import Site
@@ -54,11 +57,13 @@ class Follower:
 
     _nursery: trio.Nursery
 
-    def __init__(self, site: Site, record: SiteRecord, primary: PrimaryClient) -> None:
+    def __init__(self, site: Site, lease: Lease, primary: PrimaryClient) -> None:
+        record = lease.record
         self._site = site
         self._accounts = record.accounts
         self._primary = primary
-        self._mirror = Mirror(site, record, primary)
+        self._marked = MarkedPrimary(site, lease, primary)
+        self._mirror = Mirror(site, lease, self._marked)
         self._checkpoint = record.checkpoint
         self._complete_ms = record.complete_ms
         self._scan = record.scan
@@ -80,23 +85,26 @@ class Follower:
             self._complete_ms = max(self._complete_ms, checkpoint.time_ms)
             self._mirror.recovery.from_ms = None
             self._mirror.recovery.is_comparing = False
+            record = record._replace(rollback=Rollback.NONE)
         problems = (*self._problems.values(), *(mark.problem for mark in marks))
         return record._replace(
             checkpoint=checkpoint._replace(final=final),
             scan=scan,
             complete_ms=self._complete_ms,
             keeps_from_ms=self._mirror.recovery.from_ms,
-            has_recovered=self._mirror.recovery.has_recovered,
             backlog=max(self._backlog, len(self._waiting)),
             problem=next(filter(None, problems), ""),
         )
 
-    async def run(self) -> None:
-        """Follow until cancelled."""
+    async def run(self) -> dict[str, Any]:
+        """Follow until the marks call for a full comparison; return the fields that start it."""
         is_following.set(True)
-        async with trio.open_nursery() as self._nursery:
+        async with together() as self._nursery:
             self._nursery.start_soon(self._repeat, "the full comparison", self._scan_if_due)
             self._nursery.start_soon(self._repeat, "the primary's changes", self._pass)
+            fields = await self._marked.wait_for_restart()
+            self._nursery.cancel_scope.cancel()
+        return fields
 
     async def _repeat(self, name: str, work: Callable[[], Awaitable[None]]) -> None:
         failures = 0
@@ -111,6 +119,7 @@ class Follower:
     async def _pass(self) -> None:
         """Apply the logs up to their present end; advance the checkpoint if nothing was missed."""
         first, credentials = page, _ = await self._read(b"")
+        await self._marked.check()
         worst, is_tracked = Coverage.COMPLETE, True
         while True:
             worst = max(worst, page.coverage)
@@ -130,7 +139,10 @@ class Follower:
             self._checkpoint = first.checkpoint
 
     async def _read(self, after: bytes) -> tuple[ChangePage, bytes]:
-        done, self._done, sent_ms = self._done, [], self._site.now_ms()
+        done, self._done = self._done, []
+        if done and not await self._marked.advance():
+            done = []  # a copy of this site from before these changes would go unnoticed
+        sent_ms = self._site.now_ms()
         fields, credentials, self._settled = await self._primary.call(
             "changes", self._checkpoint, after, done, self._complete_ms
         )
@@ -157,7 +169,7 @@ class Follower:
             if not self._scan.is_at_primary:
                 await self._scan_side(Exports(self._site, self._accounts), self._scan)
                 self._scan = ScanPosition(is_at_primary=True)
-            await self._scan_side(self._primary, self._scan)
+            await self._scan_side(self._marked, self._scan)
             self._scan = None
         if self._scanning.cancel_called:  # even if that came too late to interrupt it
             self._scan = ScanPosition()

@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 
 from atoll.metrics import Metrics
 from storage.metrics import REPLICATION_BACKLOG, REPLICATION_LAG
+from storage.node.site_record import SiteRecord
 
 LATE_S: Final = 300
 
@@ -24,6 +25,22 @@ class Lag(NamedTuple):
     backlog: int
     lag_s: float
     problem: str = ""
+
+
+def rollback_warnings(record: SiteRecord) -> list[str]:
+    """Return what an operator has to know about a site that went back in time."""
+    warnings = []
+    if record.rollback:
+        warnings.append(
+            f"the {record.rollback} went back in time, as after a restore from a copy, "
+            "and the full comparison of the sites has not ended"
+        )
+    if record.needs_review:
+        warnings.append(
+            "the standby has set aside data that the restored primary lacks; "
+            "review it there with `atoll site recovered`"
+        )
+    return warnings
 
 
 def report_lags(metrics: Metrics, lags: Iterable[Lag | None]) -> list[dict[str, object]]:

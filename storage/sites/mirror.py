@@ -21,13 +21,13 @@ from storage.model.object import ObjectRecord
 from storage.model.reserved import SYSTEM_ACCOUNT
 from storage.model.sites import Subject, is_followed
 from storage.model.timestamp import ZERO
-from storage.node.site_record import SiteRecord
 from storage.proxy.agreement.key_locks import KeyLocks
 from storage.proxy.hidden_containers import purge_bucket
 from storage.s3.configuration import Configurations
 from storage.s3.errors import S3Error
 from storage.s3.names import OWNER, BucketNames
 from storage.sites.exports import BucketState, Exports
+from storage.sites.lease import Lease
 from storage.sites.protocol import TIMEOUT_S, SiteReader, State, state_of
 from storage.sites.recovery import RECOVERED, Recovery
 from storage.sites.site import Site
@@ -47,13 +47,13 @@ class PostponedError(Exception):
 class Mirror:
     """Applies the primary's state. The task must have set `is_following`."""
 
-    def __init__(self, site: Site, record: SiteRecord, primary: SiteReader) -> None:
-        self.recovery = Recovery(site, record)
+    def __init__(self, site: Site, lease: Lease, primary: SiteReader) -> None:
+        self.recovery = Recovery(site, lease)
         self._site = site
         self._store = site.store
-        self._accounts = record.accounts
+        self._accounts = lease.record.accounts
         self._primary = primary
-        self._local = Exports(site, record.accounts)
+        self._local = Exports(site, self._accounts)
         self._versions = Versions(site)
         self._busy: set[Subject] = set()
         self._locks = KeyLocks(TIMEOUT_S)

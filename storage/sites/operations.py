@@ -20,6 +20,7 @@ from storage.model.version_rows import VersionEntry, VersionQuery
 from storage.node.site_record import (
     Checkpoint,
     Role,
+    Rollback,
     ScanPosition,
     SiteRecord,
     read_site,
@@ -27,7 +28,9 @@ from storage.node.site_record import (
 )
 from storage.s3.iam.store import DirectoryStore
 from storage.sites.exports import Exports
+from storage.sites.lag import rollback_warnings
 from storage.sites.listings import side_by_side
+from storage.sites.marks import exchange_marks, find_rollback
 from storage.sites.protocol import SECRET_BYTES, PrimaryClient, SiteReader
 from storage.sites.recovery import RECOVERED
 from storage.sites.site import Site
@@ -148,7 +151,12 @@ class Operations:
                 elif old.role is Role.STANDBY:
                     keeps_from_ms, complete_ms = old.keeps_from_ms, old.complete_ms
             link = offer.accounts, offer.cluster_id, offer.url, offer.ca_pem, site.seal(secret)
-            return SiteRecord(Role.JOINING, site.now_ms(), *link)._replace(
+            new = SiteRecord(Role.JOINING, site.now_ms(), *link)
+            if is_same_pair:  # a new token must not hide that either site was restored
+                new = new._replace(mark=old.mark, proposed=old.proposed)
+                if not old.has_standby:
+                    new = new._replace(rollback=old.rollback, needs_review=old.needs_review)
+            return new._replace(
                 holder=old.holder,
                 renewals=old.renewals,
                 checkpoint=checkpoint,
@@ -165,8 +173,15 @@ class Operations:
         async with aclosing(self._primary(record)) as client:
             try:
                 await _refuse_imports(client, "finish that first")
+                theirs = await exchange_marks(client, record, record.mark)
             except SourceError as error:
                 raise OperatorError(f"{error}; if it is lost, use --force") from error
+        before, record = record, await self.record()
+        if record.mark == before.mark and theirs not in (record.mark, record.proposed):
+            # The keeper has not noticed it yet.
+            record = record._replace(rollback=find_rollback(record.mark, theirs))
+        if record.rollback:
+            raise OperatorError(rollback_warnings(record)[0])
         if record.problem or record.scan is not None:
             reason = record.problem or "a full comparison is running"
             raise OperatorError(f"this site has not caught up: {reason}")
@@ -205,7 +220,19 @@ class Operations:
             await self._change((Role.ALONE,), former=None)
             return
         fields = {"secret": "", "invitation": None, "complete_ms": 0}
-        await self._change((Role.PRIMARY,), role=Role.ALONE, **fields)
+        reported = {"rollback": Rollback.NONE, "needs_review": False}
+        await self._change((Role.PRIMARY,), role=Role.ALONE, **fields, **reported)
+
+    async def acknowledge(self) -> None:
+        """End the warning about data that was set aside after a rollback."""
+
+        def change(record: SiteRecord) -> SiteRecord:
+            require_role(record, (Role.STANDBY, Role.ALONE))
+            if record.role is Role.STANDBY and record.rollback:
+                raise OperatorError("the comparison has not ended, so more may be set aside")
+            return record._replace(needs_review=False)
+
+        await update_site(self._store, change)
 
     async def rescan(self) -> None:
         """Have the standby compare every version with the primary."""

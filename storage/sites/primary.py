@@ -13,9 +13,18 @@ from atoll.http import Receive, Scope, Send
 from atoll.http.admission import SHED
 from atoll.http.body import read_body
 from atoll.sealer import NONCE_BYTES, UnsealError
-from storage.model.errors import StoreError
+from storage.model.errors import StoreError, StoreFullError
+from storage.model.features import SITE_MARKS
 from storage.model.sites import Subject, is_selected
-from storage.node.site_record import Checkpoint, Role, SiteRecord, read_site, update_site
+from storage.node.site_record import (
+    Checkpoint,
+    Mark,
+    Role,
+    Rollback,
+    SiteRecord,
+    read_site,
+    update_site,
+)
 from storage.sites.change_feed import ChangeFeed
 from storage.sites.credentials import (
     DOCUMENT,
@@ -25,7 +34,7 @@ from storage.sites.credentials import (
     read_credentials,
 )
 from storage.sites.exports import Exports
-from storage.sites.protocol import PREFIX, Cipher
+from storage.sites.protocol import NO_SUCH_OPERATION, PREFIX, Cipher
 from storage.sites.site import Site
 from storage.sites.uploads import list_uploads
 from storage.sites.walk import collections
@@ -38,6 +47,7 @@ _WITH_SECRET: Final = (
     *("changes", "credentials", "states", "read", "children", "settle"),
     "imports",
     "uploads",
+    "mark",
 )
 _BAD_TOKEN: Final = "the token is wrong, used or expired"  # noqa: S105
 _NOT_STANDBY: Final = "the caller is not this site's standby; it needs a new token"
@@ -60,7 +70,7 @@ class Primary:
         """Serve one request."""
         operation = scope["raw_path"].decode("latin-1").removeprefix(PREFIX)
         if scope["method"] != "POST" or operation not in _WITH_TOKEN + _WITH_SECRET:
-            status, body = 404, b"there is no such operation"
+            status, body = 404, NO_SUCH_OPERATION
         elif SHED in scope:
             status, body = 503, b"this node is overloaded"
         elif (request := await read_body(receive, REQUEST_BYTES_MAX)) is None:
@@ -114,8 +124,11 @@ class Primary:
             invitation = current.invitation
             if invitation is None or invitation != record.invitation or not current.is_writable:
                 raise _ForbiddenError(_BAD_TOKEN)
-            sealed = self._site.seal(secret)
-            return SiteRecord(Role.PRIMARY, self._site.now_ms(), invitation[2], peer, secret=sealed)
+            now_ms, sealed = self._site.now_ms(), self._site.seal(secret)
+            paired = SiteRecord(Role.PRIMARY, now_ms, invitation[2], peer, secret=sealed)
+            if peer != current.peer:
+                return paired
+            return paired._replace(mark=current.mark, proposed=current.proposed)
 
         await update_site(self._site.store, change)
 
@@ -130,6 +143,37 @@ class Primary:
         if record.role is Role.DEMOTED:
             page = page._replace(checkpoint=page.checkpoint._replace(final=record.settled))
         return page, (await self.credentials(record))[0], record.settled
+
+    async def mark(
+        self,
+        record: SiteRecord,
+        expected: Any,
+        new: Any,
+        rollback: str,
+        needs_review: bool,
+        complete_ms: int,
+    ) -> Mark:
+        """Replace the expected mark, and store what the standby reports; return the mark."""
+
+        def change(current: SiteRecord) -> SiteRecord:
+            if current.secret != record.secret:
+                raise _ForbiddenError(_NOT_STANDBY)
+            # A former standby may have a proposal, which the other site may have accepted.
+            if Mark(*expected) not in (current.mark, current.proposed):
+                return current
+            return current._replace(
+                mark=Mark(*new),
+                proposed=None,
+                rollback=Rollback(rollback),
+                needs_review=needs_review,
+                complete_ms=complete_ms if rollback else current.complete_ms,
+            )
+
+        is_active = record.mark != Mark() or self._site.store.features.is_active(SITE_MARKS)
+        if is_active and change(record) != record:
+            with suppress(StoreFullError):  # a full primary must still serve its standby
+                return (await update_site(self._site.store, change)).mark
+        return record.mark
 
     async def credentials(self, record: SiteRecord) -> tuple[bytes, list[Credential]]:
         """Return the credentials of the followed accounts, after their digest."""

@@ -23,7 +23,12 @@ PREFIX: Final = "/-/site/v1/"
 SECRET_BYTES: Final = 32
 PIECE_BYTES: Final = 4 * 1024 * 1024
 TIMEOUT_S: Final = 60.0
+NO_SUCH_OPERATION: Final = b"there is no such operation"
 _RESPONSE_BYTES_MAX: Final = 256 * 1024 * 1024
+
+
+class UnknownOperationError(SourceError):
+    """The primary's release does not have an operation."""
 
 
 class State(NamedTuple):
@@ -101,6 +106,8 @@ class PrimaryClient:
         host = self._pool.host
         try:
             status, _, body = await self._pool.request("POST", PREFIX + operation, (), request)
+            if (status, body) == (404, NO_SUCH_OPERATION):
+                raise UnknownOperationError(f"{host} does not have the operation {operation!r}")
             if status != 200:
                 reason = " ".join(body[:300].decode(errors="replace").split())
                 raise error_for(status, f"{host} responded {status}: {reason}")

@@ -15,13 +15,14 @@ from storage.model.lock import HOLD, MODE, UNTIL
 from storage.model.object import TIER, ObjectRecord, State
 from storage.model.sites import Subject
 from storage.model.timestamp import ZERO, milliseconds
-from storage.node.site_record import SiteRecord
+from storage.node.site_record import Rollback
 from storage.proxy.engine import Attributes, BytesBody
 from storage.proxy.system_containers import ensure_container
 from storage.s3.access.acl import ACL
 from storage.s3.marks import ON
 from storage.sites import protocol
 from storage.sites.exports import BucketState, Exports, summary
+from storage.sites.lease import Lease
 from storage.sites.settings_report import settings_report
 from storage.sites.site import Site
 from storage.sites.versions import Versions, subject_of
@@ -38,16 +39,21 @@ class Recovery:
     Attributes:
         from_ms: older records are known to have reached the other site; None to keep nothing.
         is_comparing: whether a full comparison is due, as it is after the primary has lost disks.
-        has_recovered: whether anything was set aside.
     """
 
-    def __init__(self, site: Site, record: SiteRecord) -> None:
+    def __init__(self, site: Site, lease: Lease) -> None:
+        record = lease.record
         self._site = site
+        self._lease = lease
         self._local = Exports(site, record.accounts)
         self._until_ms = record.since_ms
         self.from_ms = record.keeps_from_ms
         self.is_comparing = record.scan is not None
-        self.has_recovered = record.has_recovered
+
+    @property
+    def _keeps_all(self) -> bool:
+        """After the primary's rollback, even a later write there may be unaware of what is here."""
+        return self.is_comparing and self._lease.record.rollback is Rollback.PRIMARY
 
     async def keep(
         self, container: ContainerRecord, record: ObjectRecord, *, is_unknown: bool = False
@@ -58,7 +64,8 @@ class Recovery:
             is_unknown: the primary has no later write or tombstone, so this may be the last copy.
         """
         store = self._site.store
-        if not (self._may_be_own(record) or (is_unknown and self.is_comparing)):
+        may_be_lost = (is_unknown and self.is_comparing) or (self._keeps_all and record.is_visible)
+        if not (may_be_lost or self._may_be_own(record)):
             return
         bucket = await self._bucket(container.account, container.name, container.policy)
         if await store.object(bucket, record.name, record.write_id) is not None:
@@ -77,7 +84,8 @@ class Recovery:
 
     async def keep_settings(self, subject: Subject, remote: protocol.State) -> None:
         """Like `keep`, for an account, a container or a key. It stores a description."""
-        if not self.is_comparing or (self.from_ms is None and remote.changed != ZERO):
+        may_differ = self._keeps_all or self.from_ms is not None or remote.changed == ZERO
+        if not (self.is_comparing and may_differ):
             return
         store, local = self._site.store, await protocol.state_of(self._local, subject)
         ours, theirs, times = local.value, remote.value, [local.changed]
@@ -89,6 +97,8 @@ class Recovery:
             times = [time for name, (_, time) in container.metadata.items() if name != READ_ONLY]
         window = range(self.from_ms or 1, self._until_ms + 1)
         is_wanted = self.from_ms is None or any(milliseconds(time) in window for time in times)
+        if self._keeps_all:
+            is_wanted = local.changed != ZERO
         if not is_wanted or summary(ours or None) == summary(theirs or None):
             return
         if account := (ours or theirs)[0] if subject.name else subject.account:
@@ -112,7 +122,11 @@ class Recovery:
     ) -> ContainerRecord:
         time = "".join(filter(str.isdigit, format_time_ms(self._until_ms)))
         name = "-".join(filter(None, ("recovered", time, original)))[:_NAME_LENGTH_MAX]
-        store, self.has_recovered = self._site.store, True
+        store, record = self._site.store, self._lease.record
+        needs_review = record.needs_review or bool(record.rollback)
+        if (record.has_recovered, record.needs_review) != (True, needs_review):
+            # This comes first, so that a crash cannot hide from the operator what was moved.
+            await self._lease.save(has_recovered=True, needs_review=needs_review)
         with self._site.request():
             if await store.container(account, name) is None:
                 values = {RECOVERED: original or "/", READ_ONLY: "yes"}

@@ -95,19 +95,20 @@ def status(data: Path, as_json: bool) -> None:
     record = _run(data, lambda operations: operations.record())
     if as_json:
         fields = "role", "accounts", "url", "complete_ms", "backlog", "problem", "has_recovered"
-        view = {name: getattr(record, name) for name in fields}
-        print_json(view | {"is_comparing": record.scan is not None})
+        view = {name: getattr(record, name) for name in (*fields, "rollback", "needs_review")}
+        print_json(view | {"is_comparing": record.scan is not None or bool(record.rollback)})
         return
     click.echo(f"Role: {record.role}" + (f" of {record.url}" if record.url else ""))
     if record.secret:
         click.echo(printable(f"Accounts: {', '.join(record.accounts) or 'all'}"))
     if record.secret or record.complete_ms:
         click.echo(_completeness(record))
+    _print_warnings(record)
     if record.url:
         click.echo(f"Backlog: {record.backlog:,}")
         if record.scan is not None:
             click.echo(printable(f"Comparing everything, now at /{'/'.join(record.scan[1:])}"))
-    if record.has_recovered:
+    if record.has_recovered and not record.needs_review:
         click.echo("Data that only this site had was set aside; see `atoll site recovered`.")
     if record.former:
         click.echo(f"The former primary {record.former[0]} has not been made read-only yet.")
@@ -146,6 +147,7 @@ def promote(data: Path, force: bool, keep_primary: bool, plan: bool) -> None:
             click.echo(f"{record.url} becomes read-only, and its last writes are copied.")
             if not plan:
                 await operations.switch()
+        _print_warnings(await operations.record())
         if not plan:
             click.echo("This site now accepts writes.")
 
@@ -192,8 +194,13 @@ def verify(data: Path, repair: bool) -> None:
 
 @site_group.command()
 @data_option
+@click.option(
+    "--acknowledge",
+    is_flag=True,
+    help="Then end the warning that follows a restore.",
+)
 @json_option
-def recovered(data: Path, as_json: bool) -> None:
+def recovered(data: Path, acknowledge: bool, as_json: bool) -> None:
     """List what this site has set aside because its primary lacks it, and where it is now.
 
     With --json, each line is one object.
@@ -208,8 +215,12 @@ def recovered(data: Path, as_json: bool) -> None:
             path = f"{bucket.account}/{bucket.name}/{entry.name}"
             view = {"change": kind, "version_id": entry.version_id, "path": path}
             click.echo(json.dumps(view) if as_json else printable(" ".join(view.values())))
+        if acknowledge:
+            await operations.acknowledge()
+        elif record.needs_review and not record.has_standby:
+            click.echo("When you have what you need, repeat this with --acknowledge.", err=True)
 
-    _run(data, perform, timeout_s=math.inf)
+    _run(data, perform, "acknowledge_site_recovery" if acknowledge else "", math.inf)
 
 
 @site_group.command()
@@ -244,7 +255,15 @@ def credentials(data: Path, revoke: str | None, as_json: bool) -> None:
 def _completeness(record: SiteRecord) -> str:
     if not record.complete_ms:
         return "The copy has never been complete."
-    return f"The copy is complete up to {format_time_ms(record.complete_ms)}."
+    verb = "was" if record.rollback else "is"
+    return f"The copy {verb} complete up to {format_time_ms(record.complete_ms)}."
+
+
+def _print_warnings(record: SiteRecord) -> None:
+    from storage.sites.lag import rollback_warnings
+
+    for warning in rollback_warnings(record):
+        click.echo(f"Warning: {warning}.")
 
 
 def _run(

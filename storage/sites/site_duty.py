@@ -29,20 +29,16 @@ from storage.sites.change_feed import ChangeFeed
 from storage.sites.coverage import Coverage
 from storage.sites.exports import Exports
 from storage.sites.follower import Follower
-from storage.sites.lag import Lag
+from storage.sites.lag import Lag, rollback_warnings
+from storage.sites.lease import Lease
 from storage.sites.protocol import PrimaryClient
 from storage.sites.site import Site
 from storage.sites.walk import collections
 
 INTERVAL_S: Final = 1.0
 DEMOTION_TIMEOUT_S: Final = 5.0
-LEASE_S: Final = 15.0
 TAKEOVER_S: Final = 25.0
 """Another keeper takes over when it has seen no renewal for this long."""
-
-
-class _SupersededError(Exception):
-    """The role has changed, or another keeper has the lease."""
 
 
 class SiteDuty:
@@ -67,16 +63,19 @@ class SiteDuty:
         if not record.secret:
             return None
         lag_s = max(self._site.now_ms() - (record.complete_ms or record.since_ms), 0) / 1000
-        if not record.has_standby:
-            return Lag("standby", "this standby site", record.backlog, lag_s, record.problem)
-        problem = "" if record.is_writable else "this site was demoted, and is read-only"
-        return Lag("standby", "the standby site", self._backlog, lag_s, problem)
+        if record.has_standby:
+            subject, backlog = "the standby site", self._backlog
+            problem = "" if record.is_writable else "this site was demoted, and is read-only"
+        else:
+            subject, backlog, problem = "this standby site", record.backlog, record.problem
+        problems = filter(None, (problem, *rollback_warnings(record)))
+        return Lag("standby", subject, backlog, lag_s, "; ".join(problems))
 
     async def run(self) -> None:
         """Work until cancelled."""
         renewals, seen_s = -1, 0.0
         while True:
-            with isolate(WHOLE_DUTY), suppress(_SupersededError):
+            with isolate(WHOLE_DUTY):
                 self._record = record = (await read_site(self._site.store))[0]
                 if record.renewals != renewals:
                     renewals, seen_s = record.renewals, trio.current_time()
@@ -108,45 +107,35 @@ class SiteDuty:
 
     async def _hold(self, seen: SiteRecord) -> None:
         """Take the lease, and work for as long as it is renewed and the role stays."""
-
-        async def update(change: Callable[[SiteRecord], SiteRecord]) -> None:
-            def checked(record: SiteRecord) -> SiteRecord:
-                is_ours = record.holder == self._node_id or record.renewals == seen.renewals
-                if not is_ours or (record.role, record.secret) != (seen.role, seen.secret):
-                    raise _SupersededError
-                return change(record._replace(holder=self._node_id, renewals=record.renewals + 1))
-
-            started_s = trio.current_time()
-            with self._site.request():
-                self._record = await update_site(self._site.store, checked)
-            lease.deadline = started_s + LEASE_S
+        lease = Lease(self._site, self._node_id, seen)
 
         async def renew() -> None:
             while True:
                 note_activity()
                 await trio.sleep(INTERVAL_S / 2)
                 with suppress(StoreError):
-                    await update(self._follower.progress if self._follower else _unchanged)
+                    await lease.update(self._follower.progress if self._follower else _unchanged)
+                    self._record = lease.record
                     await self._tend_logs()
 
         self._follower = None
-        with trio.move_on_after(LEASE_S) as lease:
-            await update(_unchanged)
+        with lease.scope:
+            await lease.update(_unchanged)
             async with together() as nursery:
                 nursery.start_soon(renew)
-                fields = await self._work(self._record)
+                fields = await self._work(lease)
                 nursery.cancel_scope.cancel()
-            await update(lambda record: record._replace(holder="", **fields))
+            await lease.save(holder="", **fields)
 
-    async def _work(self, record: SiteRecord) -> dict[str, Any]:
+    async def _work(self, lease: Lease) -> dict[str, Any]:
         """Do what a role requires; return the fields that say so."""
-        site = self._site
+        site, record = self._site, lease.record
         if record.role is Role.STANDBY:
             secret = site.unseal(record.secret)
             client = PrimaryClient(site.store.world, record.url, record.ca_pem, secret)
-            async with aclosing(client), together() as nursery:
-                self._follower = Follower(site, record, client)
-                nursery.start_soon(self._follower.run)
+            async with aclosing(client):
+                self._follower = Follower(site, lease, client)
+                return await self._follower.run()
         if record.role is Role.PROMOTING:
             await self._mark(record, is_read_only=False)
             return {"role": Role.PRIMARY if record.has_standby else Role.ALONE}

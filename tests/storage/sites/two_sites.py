@@ -48,6 +48,27 @@ class MemorySite(Bucket):
         self.duty = SiteDuty(self.site, node_id, partial(trio.sleep, 1))
         self._nursery.start_soon(run, self._keeper)
 
+    def copy(self):
+        """Return a snapshot of all disks."""
+        memory = self.s3.memory
+        return dict(memory.disk.files), [device.index.copy() for device in memory.devices.values()]
+
+    async def restore(self, copy):
+        """Put a snapshot back, and start again."""
+        memory, (files, indexes) = self.s3.memory, copy
+        self.stop_keeper()
+        was_cut, self.is_cut = self.is_cut, True
+        await trio.sleep(0.1)
+        memory.disk.files.update(files)
+        for device, index in zip(memory.devices.values(), indexes, strict=True):
+            device.index.tables.update(index.copy().tables)
+        await trio.sleep(2)  # until the engine's caches have expired
+        self.is_cut = was_cut
+        self.restart_keeper()
+
+    def stop_keeper(self):
+        self._keeper.cancel()
+
     async def examine(self, primary, token):
         if primary.name not in self._routes:
             self._routes.add(primary.name)
