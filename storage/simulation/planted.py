@@ -55,7 +55,6 @@ from storage.simulation.faults import (
     LOGS_LOST,
     POWER_IN_MOVE,
     SITES_APART,
-    STANDBY_RESTORED,
     TORN_APPEND,
 )
 from storage.simulation.patches import Patch, PlantedError, Real
@@ -96,8 +95,8 @@ from storage.simulation.shard_bugs import (
     skip_versions,
     trust_map,
 )
-from storage.simulation.standby_bugs import ignore_tokens, ignore_waiting, keep_first_mark
-from storage.sites import change_feed, follower, marks
+from storage.simulation.standby_bugs import ignore_tokens, ignore_waiting
+from storage.sites import change_feed, follower
 from storage.writer.compaction import Compaction
 from storage.writer.writer import Writer
 
@@ -449,12 +448,6 @@ BUGS = {
         "a standby does not notice that a change log has lost entries",
         (Patch(change_feed, "coverage", ignore_tokens),),
         (PAIRED, CHURN, suffering(LOGS_LOST)),
-        is_rare=True,
-    ),
-    "constant-mark": Bug(
-        "a standby never replaces the first mark, so a restore goes unnoticed",
-        (Patch(marks.MarkedPrimary, "advance", keep_first_mark),),
-        (PAIRED, CHURN, suffering(STANDBY_RESTORED)),
         is_rare=True,
     ),
     "unread-payloads": Bug(

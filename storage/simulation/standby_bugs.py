@@ -16,11 +16,6 @@ def ignore_waiting(real: Real, follower: Any, record: Any) -> Any:
         follower._waiting = waiting
 
 
-async def keep_first_mark(real: Real, marked: Any) -> Any:
-    """Keep the first mark for ever."""
-    return marked._lease.record.is_marked or await real(marked)
-
-
 def ignore_tokens(real: Real, before: Any, now: Any, *rest: Any) -> Any:
     """Overlook that a log has started anew."""
     return real(before._replace(tokens=now.tokens), now, *rest)

@@ -19,6 +19,7 @@ from typing import Any, Final, NoReturn
 
 import trio
 
+from storage.importer.source import SourceDownError, SourceError
 from storage.model.features import SITE_MARKS
 from storage.model.sites import Subject
 from storage.node.site_record import Checkpoint, Mark, Rollback, ScanPosition, SiteRecord
@@ -61,7 +62,7 @@ class MarkedPrimary:
         self._lease = lease
         self._primary = primary
         self._lock = trio.Lock()
-        self._started = self._finished = 0
+        self._started = self._finished = self._failures = 0
         self._next_probe_s = -math.inf
         self._restart_fields: dict[str, Any] = {}
         self._must_restart = trio.Event()
@@ -92,8 +93,10 @@ class MarkedPrimary:
 
     async def advance(self) -> bool:
         """Replace the mark; return whether the logs may be cleared of what was applied so far."""
-        ticket = self._started + 1
+        ticket, failures = self._started + 1, self._failures
         async with self._lock:
+            if self._failures != failures:  # it may have been restored since the caller's read
+                raise SourceDownError("the primary did not confirm its mark")
             if self._finished < ticket and self._may_advance():  # concurrent callers share one
                 self._started += 1
                 if self._lease.record.proposed is None or await self._exchange():
@@ -120,7 +123,11 @@ class MarkedPrimary:
     async def _exchange(self) -> bool:
         """Compare the marks, and send the proposal if there is one; return whether it is stored."""
         record = self._lease.record
-        theirs = await exchange_marks(self._primary, record, record.proposed or record.mark)
+        try:
+            theirs = await exchange_marks(self._primary, record, record.proposed or record.mark)
+        except SourceError:
+            self._failures += 1
+            raise
         if theirs == record.proposed:
             if not record.is_marked:  # a restore may have gone unnoticed so far
                 await self._restart(mark=theirs, proposed=None)

@@ -3,6 +3,7 @@
 import json
 import re
 import shutil
+import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
@@ -12,6 +13,7 @@ from itertools import count
 import pytest
 
 from atoll.times import parse_time
+from storage.data_folder import StorageFolder
 from storage.model.mutation import UpdateChangeLog
 from tests.cloud.running_cloud import ATOLL
 from tests.model_checker import verification
@@ -163,6 +165,38 @@ def test_a_switch_after_maintenance_at_both_sites(tmp_path):
             bucket.client = a.enter_context(closing(Client(lambda: b.nodes, a.site.credentials())))
             verification.check_contents(bucket)
         run.work_during(no_fault)
+        for cluster in a, b:
+            verification.check_logs(cluster)
+
+
+def test_a_restored_standby_takes_over(tmp_path):
+    for name in "ab":
+        (tmp_path / name).mkdir()
+    with Cluster(tmp_path / "a") as a, Cluster(tmp_path / "b") as b:
+        a.start(3, SETTINGS)
+        b.start(3, SETTINGS)
+        run, root, copy = Run(a, 4, batch=8), b.site.folder.root, tmp_path / "copy"
+        follow(b, a)
+        run.work_during(no_fault)
+        catch_up(b)
+        crash(b)
+        subprocess.run(["cp", "-a", root, copy], check=True)
+        b.start_nodes()
+        run.work_during(no_fault)
+        catch_up(b)
+        crash(b)
+        shutil.rmtree(root)
+        copy.rename(root)
+        for node in b.nodes:
+            StorageFolder(node.folder.root).past.unlink(missing_ok=True)
+        run.work_during(lambda _: b.start_nodes())
+        catch_up(b)
+        atoll(b, "site", "promote")
+        crash(a)
+        assert not atoll(b, "site", "recovered")
+        for bucket in run.buckets:
+            bucket.client = a.enter_context(closing(Client(lambda: b.nodes, a.site.credentials())))
+            verification.check_contents(bucket)
         for cluster in a, b:
             verification.check_logs(cluster)
 

@@ -261,7 +261,7 @@ def test_the_run_that_finds_a_bug_of_packs_passes_without_it(bug: str) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("bug", ["early-checkpoint", "trusted-log", "constant-mark"])
+@pytest.mark.parametrize("bug", ["early-checkpoint", "trusted-log"])
 def test_the_run_that_finds_a_bug_of_the_standby_passes_without_it(bug: str) -> None:
     report = report_without(bug)
     assert not report.violation

@@ -130,6 +130,22 @@ async def test_what_a_restored_primary_lost_is_set_aside(
     assert await set_aside(b) == kept
 
 
+async def test_a_primary_is_restored_to_before_its_versioning(sites, autojump_clock):
+    a, b = sites
+    await b.follow(a)
+    await write(a, b, "key")
+    copy, parts = a.copy(), [random.Random(0).randbytes(200_000), b"end"]
+    await a.call("PutBucketVersioning", **VERSIONED)
+    await a.upload("key", parts, ServerSideEncryption="AES256")
+    await a.call("DeleteObject", "key", VersionId="null")
+    await a.call("DeleteObject", "key")
+    await b.catch_up()
+    await a.restore(copy)
+    await assert_equal(a, b)
+    assert await b.get("key") == b"key"
+    assert b"".join(parts) in await set_aside(b)
+
+
 @pytest.mark.parametrize("restored", ["primary", "standby"])
 @pytest.mark.sample(delay_s=[0.0, 0.3])
 @pytest.mark.parametrize("delay_s", [number / 10 for number in range(8)])
@@ -188,6 +204,20 @@ async def test_another_history_of_the_same_length_is_noticed(sites, autojump_clo
     await b.restore(first)
     await assert_equal(a, b)
     assert await set_aside(b) == {b"first"}
+
+
+async def test_a_standby_returns_to_a_history_that_the_primary_has_left(sites, autojump_clock):
+    a, b = sites
+    await b.follow(a)
+    early = a.copy()
+    await write(a, b, "key")
+    late = b.copy()
+    await a.restore(early)
+    await write(a, b, *"012")  # the marks' numbers overtake that of the standby's copy
+    await a.put("key", b"by a client that never saw it")
+    await b.restore(late)
+    await assert_equal(a, b)
+    assert await set_aside(b) == {b"key"}
 
 
 async def test_a_switch_is_refused_before_the_keeper_has_noticed(sites, autojump_clock):
