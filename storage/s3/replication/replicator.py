@@ -329,26 +329,30 @@ class Replicator:
         sender, turn = self._tracks[arn][_track_of(event.name)]
         async with turn:
             current = await self._engine.current_version(bucket, event.name)
-            if current is None or current.created != event.id:
-                return
-            await self._send_earlier(bucket, current, arn)
-            await sender.send_marker(current)
-            await self._resend_if_newer(bucket, current, arn)
-        self._count("replicated", 1)
+            if current is not None and current.created == event.id:
+                await self._send_earlier(bucket, current, arn)
+                await sender.send_marker(current)
+                self._count("replicated", 1)
+            await self._restore_newer(bucket, event, arn)
 
-    async def _resend_if_newer(
-        self, bucket: ContainerRecord, marker: ObjectRecord, arn: str
-    ) -> None:
-        """Send a version that followed a marker, whose deletion may have removed its replica.
+    async def _restore_newer(self, bucket: ContainerRecord, marker: Event, arn: str) -> None:
+        """Send a version that followed a marker, if the deletion may have removed its replica.
 
-        Another node's keeper may have sent it first, and only another Atoll keeps the order.
+        Another node's keeper may have sent it first, and only another Atoll keeps the order. The
+        deletion may also be from an earlier attempt, which failed before it came here.
         """
         newer = await self._engine.object(bucket, marker.name)
-        if newer is None or not newer.is_data or newer.created < marker.created:
+        if newer is None or not newer.is_data or newer.created < marker.id:
             return
-        if arn in (arns := await self._destinations(bucket, newer, tags_of(newer))):
+        became = sent_to(newer.system).get(arn, SUPERSEDED)
+        if became == SUPERSEDED and not is_unsent(bucket, newer, arn):
+            return
+        arns = await self._destinations(bucket, newer, tags_of(newer))
+        sender = self._tracks[arn][_track_of(marker.name)].sender
+        if arn in arns and not await sender.exists(marker.name):
             await self._send_earlier(bucket, newer, arn)
-            await self._transfer(bucket, newer, arn, arns)
+            with suppress(ErrandHopelessError):  # its own errand reports that
+                await self._transfer(bucket, newer, arn, arns)
 
     async def _send_change(self, bucket: ContainerRecord, event: Event, arn: str) -> None:
         """Send a change of a version's metadata, if the version itself is replicated."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import NamedTuple
 
 from atoll.aws.xml import XmlError, document, parse
@@ -110,9 +111,21 @@ class Sender:
 
     async def send_marker(self, marker: ObjectRecord, origin: Origin | None = None) -> None:
         """Delete an object at the destination, as it was deleted here, if it still exists."""
-        if await self._exists(marker.name):
+        if await self.exists(marker.name):
             headers = {HEADER: str(origin or origin_of(marker))}
             await self._remote.ask("DELETE", marker.name, None, headers)
+
+    async def exists(self, key: str) -> bool:
+        """Return whether the destination has a current object; raises if it does not say."""
+        try:
+            return (await self._remote.ask("HEAD", key)).status != 404
+        except ErrandDeclinedError:
+            # A key that may not read objects may still read tags, but not every store has those.
+            with suppress(ErrandRefusedError):
+                answer = await self._remote.ask("GET", key, {"tagging": ""})
+                if answer.status != 404 or b"NoSuchKey" in answer.body:
+                    return answer.status != 404
+            raise
 
     async def send_tags(self, record: ObjectRecord, version: str) -> None:
         """Send the current tags of a version."""
@@ -153,17 +166,6 @@ class Sender:
         """Use another address or key. No request may be running."""
         former, self._remote = self._remote, remote
         await former.aclose()
-
-    async def _exists(self, key: str) -> bool:
-        """Return whether the destination has a current object; raises if it does not say."""
-        try:
-            return (await self._remote.ask("HEAD", key)).status != 404
-        except ErrandDeclinedError as refusal:
-            # A key that may not read objects may still read tags, but not every store has those.
-            try:
-                return (await self._remote.ask("GET", key, {"tagging": ""})).status != 404
-            except ErrandRefusedError:
-                raise refusal from None
 
     async def _change(
         self,

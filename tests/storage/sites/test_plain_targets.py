@@ -3,6 +3,7 @@
 import pytest
 import trio
 
+from storage.s3.events.task import ErrandFailedError
 from storage.s3.replication.sending import Sender
 from tests.storage.importer.migration import Bucket
 from tests.storage.s3.replication import conftest
@@ -37,13 +38,16 @@ async def test_a_deletion_needs_no_tagging(s3, tester, target, statuses, autojum
     await settle(s3)
     assert [key for method, key in target.changes if method == "DELETE"] == ["deleted"]
     assert target.objects.keys() == {"deleted/kept", "returning"}
+    assert target.changes.count(("PUT", "returning")) == 2
 
 
-@pytest.mark.parametrize("status", [403, 500])
-async def test_a_deletion_waits_for_a_clear_answer(s3, tester, target, status, autojump_clock):
+@pytest.mark.parametrize(("head", "tagging"), [(403, 501), (403, 404), (500, 501)])
+async def test_a_deletion_waits_for_a_clear_answer(
+    s3, tester, target, head, tagging, autojump_clock
+):
     await Bucket(tester).put("key")
     await settle(s3)
-    target.statuses["HEAD"] = status
+    target.statuses = {"HEAD": head, "tagging": tagging}
     await Bucket(tester).call("DeleteObject", "key")
     await settle(s3, 60)
     assert "key" in target.objects
@@ -52,8 +56,9 @@ async def test_a_deletion_waits_for_a_clear_answer(s3, tester, target, status, a
     assert not target.objects
 
 
+@pytest.mark.parametrize("is_answer_lost", [False, True])
 async def test_a_late_deletion_does_not_cost_a_newer_replica(
-    s3, tester, target, monkeypatch, autojump_clock
+    s3, tester, target, monkeypatch, is_answer_lost, autojump_clock
 ):
     photos = Bucket(tester)
     target.statuses = {}
@@ -66,9 +71,11 @@ async def test_a_late_deletion_does_not_cost_a_newer_replica(
         bucket = await s3.memory.store.container("AUTH_test", "photos")
         await replicator(s3).send(bucket, "key", version, AWAY, [AWAY])  # another node's keeper
         await send(*arguments)
+        if is_answer_lost:
+            raise ErrandFailedError("the connection broke")
 
     monkeypatch.setattr(Sender, "send_marker", overtaken)
-    await settle(s3)
+    await settle(s3, 60)
     assert target.objects["key"][0] == b"newer"
 
 

@@ -46,7 +46,7 @@ class PlainTarget:
             self.objects.pop(key, None)
             return Answer(204)
         if key not in self.objects:
-            return Answer(404)
+            return Answer(404, {}, document("Error", [("Code", "NoSuchKey")]))
         data, etag = self.objects[key]
         encryption = {} if self.has_md5s else {"x-amz-server-side-encryption": "aws:kms"}
         return Answer(200, {"etag": f'"{etag}"', **encryption}, data)
