@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from atoll.metrics import Metrics
 from storage.metrics import REPLICATION_BACKLOG, REPLICATION_LAG
-from storage.node.site_record import SiteRecord
+from storage.node.site_record import Role, SiteRecord
 
 LATE_S: Final = 300
 
@@ -31,13 +31,19 @@ def rollback_warnings(record: SiteRecord) -> list[str]:
     """Return what an operator has to know about a site that went back in time."""
     warnings = []
     if record.rollback:
+        outcome = "the full comparison of the sites has not ended"
+        if record.role is Role.ALONE:
+            outcome = (
+                "this site was promoted before the sites were compared; "
+                "`atoll site recovered --acknowledge` ends this warning"
+            )
         warnings.append(
             f"the {record.rollback} went back in time, as after a restore from a copy, "
-            "and the full comparison of the sites has not ended"
+            f"and {outcome}"
         )
     if record.needs_review:
         warnings.append(
-            "the standby has set aside data that the restored primary lacks; "
+            "after a restore, the standby has set aside data that the primary lacks; "
             "review it there with `atoll site recovered`"
         )
     return warnings

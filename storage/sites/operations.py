@@ -224,12 +224,14 @@ class Operations:
         await self._change((Role.PRIMARY,), role=Role.ALONE, **fields, **reported)
 
     async def acknowledge(self) -> None:
-        """End the warning about data that was set aside after a rollback."""
+        """End the warnings that stay after a rollback."""
 
         def change(record: SiteRecord) -> SiteRecord:
             require_role(record, (Role.STANDBY, Role.ALONE))
             if record.role is Role.STANDBY and record.rollback:
                 raise OperatorError("the comparison has not ended, so more may be set aside")
+            if record.rollback:  # if this site follows again, it must still keep all that differs
+                record = record._replace(rollback=Rollback.NONE, complete_ms=0)
             return record._replace(needs_review=False)
 
         await update_site(self._store, change)

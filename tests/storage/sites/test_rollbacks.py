@@ -12,6 +12,7 @@ from storage.model import features
 from storage.node import site_record
 from storage.sites import primary as primary_module
 from storage.sites.follower import Follower
+from storage.sites.lag import rollback_warnings
 from storage.sites.site import Site
 from tests.storage.sites import test_standby
 from tests.storage.sites.test_role_changes import recovered
@@ -259,6 +260,27 @@ async def test_failing_back_to_a_restored_standby_destroys_nothing(sites, autoju
     await a.follow(b)
     await assert_equal(b, a)
     assert await set_aside(a) == {b"key"}
+
+
+async def test_the_warning_can_be_ended_after_a_forced_promotion(
+    sites, comparisons, autojump_clock
+):
+    a, b = sites
+    await b.follow(a)
+    copy = a.copy()
+    await write(a, b, "key")
+    await trio.sleep(11)  # longer than clocks may differ
+    async with comparisons:
+        await a.restore(copy)
+        await b.operations.wait(lambda record: record.rollback)
+        await trio.sleep(11)
+        promoted = await b.operations.promote()
+    await b.operations.acknowledge()
+    assert not rollback_warnings(await b.operations.record())
+    assert "--acknowledge" in rollback_warnings(promoted)[0]
+    await a.put("key", b"by a client that never saw it")
+    await b.follow(a)
+    assert await set_aside(b) == {b"key"}
 
 
 async def test_a_full_primary_is_still_followed(sites, monkeypatch, autojump_clock):
