@@ -35,7 +35,8 @@ _NONCE_BYTES: Final = 16
 def find_rollback(ours: Mark, theirs: Mark) -> Rollback:
     """Return which site went back, given the different marks of the standby and the primary.
 
-    If both may have, it is the primary, because then the standby keeps everything that differs.
+    Marks of different branches count against the primary, because then the standby keeps
+    everything that differs. If both sites went back, this finds only the one that went further.
     """
     is_behind = ours.branch == theirs.branch and ours.number < theirs.number
     return Rollback.STANDBY if is_behind else Rollback.PRIMARY
