@@ -114,7 +114,11 @@ class Connector:
         attachment = next((a for a in attachments if a.name == node_id and a.has_failover), None)
         if attachment is None:
             raise CsiError("FAILED_PRECONDITION", f"{volume} is not attached to {node_id}")
-        connection, folder = self._live(volume), self._folders / volume
+        folder = self._folders / volume
+        if self._live(volume) and not any(folder.glob("loop*")):
+            # Its release failed. A second device would not see what the open one has cached.
+            await self._disconnect(volume)
+        connection = self._live(volume)
         if connection is None or connection.attachment.export != attachment.export:
             if connection:
                 await connection.close()

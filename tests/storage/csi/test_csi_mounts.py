@@ -200,6 +200,8 @@ def test_data_is_never_formatted_or_disconnected_while_open(hosts):
         file.write(DATA)
         with pytest.raises(grpc.RpcError, match="still open"):
             host.unmount("precious")
+        with pytest.raises(grpc.RpcError, match="still open"):  # two devices would cache it apart
+            host.mount("precious", BLOCK)
     host.unmount("precious")
     with pytest.raises(grpc.RpcError, match="will not be formatted"):
         host.mount("precious")
