@@ -12,6 +12,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
+from atoll.disk_file.programs import daemon_command, fuse_command
 from tests.atoll.sql.postgresql import PROGRAMS, PostgreSQL
 from tests.cloud.running_cloud import wait_for
 from tests.cloud.volume_commands import ask, options, qemu_io, run
@@ -63,17 +64,18 @@ def exported(node, file):
     """Attach the volume, and make it the content of a file."""
     uri = ask(node, lambda client: client.attach("disk", "host")).uri
     file.touch()
-    export = f"type=fuse,id=disk,node-name=disk,mountpoint={file},writable=on"
-    blockdev = f"{options(uri)},node-name=disk"
-    with subprocess.Popen(
-        ["qemu-storage-daemon", "--blockdev", blockdev, "--export", export]
-    ) as qemu:
-        try:
-            wait_for(lambda: file.stat().st_size)
-            yield file
-        finally:
-            qemu.kill()
-            run("umount", "--lazy", str(file))
+    socket, pid_file = file.with_suffix(".nbd"), file.with_suffix(".pid")
+    socket.unlink(missing_ok=True)
+    daemon = daemon_command("volume", str(socket), is_read_only=False)
+    daemon[1:1] = "--blockdev", f"{options(uri)},node-name=volume"
+    with ExitStack() as stack:
+        stack.callback(stack.enter_context(subprocess.Popen(daemon)).kill)
+        wait_for(socket.exists)
+        fuse = subprocess.Popen(fuse_command(file, str(socket), pid_file))
+        stack.callback(stack.enter_context(fuse).kill)
+        wait_for(lambda: file.stat().st_size)
+        stack.callback(run, "umount", "--lazy", str(file))
+        yield file
     ask(node, lambda client: client.detach("disk", "host"))
 
 
