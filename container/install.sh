@@ -5,7 +5,14 @@ cd /source
 export PIP_NO_CACHE_DIR=1 PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_CONSTRAINT=/source/constraints.txt
 pip=/opt/pip/bin/pip python=/opt/atoll/bin/python
 
-[ -n "${WHEEL-}" ] || $pip wheel --no-deps --wheel-dir /wheels .
+if [ -z "${WHEEL-}" ]; then
+    if [ -z "${ATOLL_INTERPRETED-}" ]; then
+        # mypyc needs the types of the libraries that the data path uses.
+        $pip install --quiet setuptools cffi mypy types-cffi trio lmdb xxhash blake3
+        /opt/pip/bin/python tools/compile.py
+    fi
+    $pip wheel --no-deps --wheel-dir /wheels .
+fi
 python3 -m venv --without-pip /opt/atoll
 $pip --python $python install --quiet --no-compile ${WHEEL:-/wheels/*.whl}
 # PostgreSQL, networks, servers and syntax highlighting are not part of the image.

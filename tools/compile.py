@@ -23,7 +23,7 @@ UNOPTIMIZED_FLAGS = ["-O0", "-w", "-pipe"]
 """For `make test-full`: the same C code compiles in half the time."""
 
 CHECKS = ["--follow-imports=silent", "--ignore-missing-imports"]
-"""The environment in which pip builds lacks what only other modules need."""
+"""The environment in which the image is built lacks what only other modules need."""
 
 FLAGS = ["-fvisibility=hidden", "-fno-plt", "-freorder-blocks-and-partition"]
 """The functions call each other directly, as nobody else can name them; and what runs only when

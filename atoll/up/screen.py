@@ -36,14 +36,19 @@ class Screen:
         notes: limits and problems.
         config: the cloud's settings; None if it runs a version that does not report them.
         missing: the needed roles that are not ready; the others serve meanwhile.
-        build_note: says how to get the faster build; empty if the cloud runs it.
+        build: the cloud's `build_kind`; empty if it runs a version that does not report it.
     """
 
     lines: Sequence[ScreenLine | str]
     notes: Sequence[str]
     config: Config | None
     missing: Sequence[str] = ()
-    build_note: str = ""
+    build: str = ""
+
+    @property
+    def build_note(self) -> str:
+        """How to get the faster build; empty if the cloud runs it."""
+        return build_note(self.build)
 
 
 async def fetch_screen(world: World, folder: DataFolder, registry: str) -> Screen:
@@ -59,7 +64,7 @@ async def fetch_screen(world: World, folder: DataFolder, registry: str) -> Scree
     except KeyError:
         config = None
     notes, missing = answer.get("notes", ()), answer.get("missing", ())
-    return Screen(parse_lines(answer), notes, config, missing, build_note(answer.get("build", "")))
+    return Screen(parse_lines(answer), notes, config, missing, answer.get("build", ""))
 
 
 def build_note(kind: str) -> str:
@@ -68,7 +73,7 @@ def build_note(kind: str) -> str:
         folder = "" if Path.cwd() == ROOT else f" -C {shlex.quote(str(ROOT))}"
         command = f"run `make{folder} compile`"
     else:
-        command = "run `pipx install --force .` in a checkout"
+        command = "install the wheel that `make wheel` builds in a checkout"
     remedies = {
         "unoptimized": ("unoptimized", command),
         "missing": ("interpreted", command),
@@ -157,7 +162,8 @@ def render(
         else:
             text = link if link and line.is_dashboard else shell.fill(line.text)
         printed.append(f"{line.label:{LABEL_WIDTH}} {text}")
-    return printed + [f"# {note}" for note in (screen.build_note, *screen.notes) if note]
+    build = "This is the compiled build." if screen.build == "optimized" else screen.build_note
+    return printed + [f"# {note}" for note in (build, *screen.notes) if note]
 
 
 def link_for(world: World, folder: DataFolder, screen: Screen) -> str:

@@ -11,6 +11,7 @@ import pytest
 
 from atoll import compiled
 from atoll.up import screen
+from atoll.up.shell import Shell
 
 MODULE = "sample_package.sample"
 
@@ -82,16 +83,18 @@ def test_every_module_has_a_source() -> None:
     assert list(compiled.MODULES) == sorted(set(compiled.MODULES))
 
 
-def test_the_start_screen_names_the_way_to_the_faster_build(root, monkeypatch) -> None:
+def test_the_start_screen_names_the_build_and_the_way_to_a_faster_one(root, monkeypatch) -> None:
     def note():
-        return screen.build_note(compiled.build_kind(compiled.choose()))
+        shown = screen.Screen((), (), None, build=compiled.build_kind(compiled.choose()))
+        (line,) = screen.render(shown, {}, Shell.of(root), "stop")
+        return line
 
     monkeypatch.chdir(screen.ROOT)
     assert "slower, interpreted build. For full speed, run `make compile`" in note()
     compiled.STAMP.write_text(compiled.stamp() + compiled.UNOPTIMIZED)
     monkeypatch.setattr(screen, "IS_CHECKOUT", False)
-    assert "slower, unoptimized build. For full speed, run `pipx install" in note()
+    assert "slower, unoptimized build. For full speed, install the wheel" in note()
     compiled.STAMP.write_text(compiled.stamp())
-    assert not note()
+    assert note() == "# This is the compiled build."
     monkeypatch.setenv(compiled.INTERPRETED, "1")
     assert "unset ATOLL_INTERPRETED" in note()

@@ -34,7 +34,7 @@ def test_conda_forges_python(version, tmp_path):
         $uv tool install -q --compile-bytecode --python {python} git+file://{tmp_path}/source
     """
     variables = {"UV_TOOL_DIR": f"{tmp_path}/tools", "UV_TOOL_BIN_DIR": f"{tmp_path}/bin"}
-    variables |= {"ATOLL_INTERPRETED": "1", "XDG_STATE_HOME": f"{tmp_path}/state"}
+    variables |= {"XDG_STATE_HOME": f"{tmp_path}/state"}
     for command in (("sh", "-ec", install), (*SANDBOX, *ENTER, "sh", "-ec", CLOUD)):
         environment = os.environ | variables
         subprocess.run(command, cwd=tmp_path, env=environment, check=True, timeout=DEADLINE_S)

@@ -31,7 +31,7 @@ ANSWERED = 'atoll_toy_requests_total{method="GET",status="200"}'
 def test_up_starts_in_order_and_stops_in_reverse(cloud: Cloud) -> None:
     done = cloud.up("--workers", "2")
     assert (
-        re.sub(r"# This is the slower.*\n", "", done.stdout)
+        re.sub(r"# This is the .* build.*\n", "", done.stdout)
         == f"endpoint 127.0.0.1:{cloud.port}\nexample: swift list\nStop       atoll down\n"
     )
     assert done.returncode == 0
