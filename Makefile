@@ -1,11 +1,13 @@
 # Two commands do everything on a fresh machine: `make up` and `make test`. Both may be repeated.
 #
 #   make up ARGS="--devices 3 --replicas 3"    flags of `atoll up`
-#   make up SUDO=                              without root: no networks, and no servers
+#   make up SUDO=                              never use sudo: all services, but no networks or servers
 #   make install PYTHON=/opt/python3.13        a Python of your choice
 #   make check ARGS=compute                    the quick tests of a package
 #   make test-long JOBS=2                      two files at once
+#   make test-long COMMIT=HEAD                 start a new run instead of resuming one
 #   make soak ARGS="--seed 2 --minutes 30"     another schedule and duration
+#   make bench ARGS="--against 0.4.0"          the main rows beside a release
 #   make test ARGS=tests/net                   only these tests of the tier (test-full too)
 #   make test SANDBOX=COMMAND                  run the tests inside it, once all is installed (all tiers)
 
@@ -17,10 +19,10 @@ BIN := .venv/bin
 # Some machines forbid it; a cloud's processes would then all compile the same sources at each start.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help setup up down status compile wheel image install check test run-test test-full run-test-full record-costs coverage test-long soak lint docs site bench clean
+.PHONY: help setup up down status compile wheel image install check test run-test test-full run-test-full record-costs coverage test-long prepare-long soak lint docs site bench clean
 
 help:
-	@echo "make up       build what is missing, start a cloud, print how to use it"
+	@echo "make up       build what is missing, and start a cloud; without root or sudo, the store"
 	@echo "make setup    only prepare this host for servers; see atoll setup"
 	@echo "make down     stop it"
 	@echo "make status   show its processes"
@@ -41,6 +43,9 @@ help:
 	@echo "make bench    measure against references"
 	@echo "make install  make the environment, .venv"
 	@echo "make clean    remove what was built; data stays"
+
+# For root, a first installation prepares the host meanwhile.
+setup up: SETUP := --setup
 
 setup: .venv/installed-run
 	@$(BIN)/atoll setup --yes $(ARGS)
@@ -88,8 +93,11 @@ record-costs: .venv/installed-test
 coverage: .venv-clients/installed build/tiny.qcow2
 	$(SANDBOX) tools/coverage.sh $(ARGS)
 
-test-long: .venv/compiled .venv-clients/installed build/tiny.qcow2
-	@$(BIN)/python tools/long.py $(ARGS)
+test-long: .venv/installed-run
+	@$(BIN)/python -m tools.long $(ARGS)
+
+# tools/long.py makes this in its frozen copy.
+prepare-long: .venv/compiled .venv-clients/installed build/tiny.qcow2
 
 soak: .venv/compiled .venv-clients/installed build/tiny.qcow2
 	@tools/long/released.sh
@@ -130,7 +138,7 @@ clean:
 
 # One stamp for each kind of installation; see tools/install.sh.
 .venv/installed-run .venv/installed-check .venv/installed-test: .venv/installed-%: $(BUILD_INPUTS)
-	@PYTHON="$(PYTHON)" tools/install.sh $*
+	@PYTHON="$(PYTHON)" tools/install.sh $* $(SETUP)
 
 # The one client of `make test`.
 .venv-clients/aws/pins.txt: tools/clients/aws.txt | .venv/installed-test

@@ -1,5 +1,7 @@
 # Sourced, from the project's root, where programs are needed: installs Debian's packages.
 
+# shellcheck source=tools/root.sh
+. tools/root.sh
 no_services=$PWD/atoll/host/no-services
 
 # Install packages with apt-get, as root or through sudo: apt_install PACKAGE...
@@ -11,8 +13,7 @@ apt_install() {
         say "this machine needs $*; there is no apt-get here to install it with"
         return 1
     fi
-    as_root=
-    [ "$(id -u)" = 0 ] || as_root=sudo
+    need_root "apt-get update && apt-get install -y $*" || return 1
     say "installing $*"
     apt="$as_root env DEBIAN_FRONTEND=noninteractive apt-get -qq -o Dpkg::Use-Pty=0"
     apt="$apt -o DPkg::Lock::Timeout=600" # others may be installing

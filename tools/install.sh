@@ -1,12 +1,12 @@
 #!/bin/sh
 # Makes the environment .venv and builds Atoll into it; `make` calls it when its inputs changed.
 #
-#   tools/install.sh run     what a cloud needs
-#   tools/install.sh check   the environment for checks and quick tests, without any server
-#   tools/install.sh test    both
+#   tools/install.sh run            what a cloud needs
+#   tools/install.sh run --setup    the same; for root, `atoll setup` runs meanwhile
+#   tools/install.sh test           also the Python packages of checks and tests (alias: check)
 #
 # What the machine lacks (Python 3.11 or later with headers, a C compiler, OpenSSL's headers) is
-# installed with apt-get or dnf, as root or through sudo; for root, `atoll setup` runs as well.
+# installed with apt-get or dnf, as root or through sudo. Other users get the command to pass on.
 # PYTHON names an interpreter to use instead of looking for one.
 set -eu
 cd "$(dirname "$0")/.."
@@ -15,7 +15,7 @@ kind=${1:-run}
 case $kind in
     run) target=. ;;
     check | test) target='.[test]' ;;
-    *) echo "usage: $0 run|check|test" >&2; exit 2 ;;
+    *) echo "usage: $0 run [--setup] | test" >&2; exit 2 ;;
 esac
 
 say() { echo "install: $*" >&2; }
@@ -58,10 +58,10 @@ install_packages() {
         apt_install "$@"
         return
     fi
-    as_root=
-    [ "$(id -u)" = 0 ] || as_root=sudo
-    # shellcheck disable=SC2046 # a list of words
-    $as_root dnf -q -y install $(echo "$@" | sed 's/libc6/glibc/; s/libssl/openssl/; s/-venv//g; s/-dev/-devel/g')
+    names=$(echo "$@" | sed 's/libc6/glibc/; s/libssl/openssl/; s/-venv//g; s/-dev/-devel/g')
+    need_root "dnf install -y $names"
+    # shellcheck disable=SC2086 # a list of words
+    $as_root dnf -q -y install $names
 }
 
 missing=
@@ -98,10 +98,10 @@ fi
 install_into .venv -c constraints.txt setuptools cffi mypy types-cffi click trio typing-extensions
 
 # The host is set up while Atoll is built; `atoll setup` imports only the last three packages above.
-# Other users are not asked for a password here, and tests need no system user.
+# Other users are not asked for a password here.
 setup=
-if [ "$kind" != check ] && [ "$(id -u)" = 0 ] && { command -v apt-get || command -v dnf; } >/dev/null; then
-    .venv/bin/python -m atoll setup --yes --no-user >&2 &
+if [ "${2:-}" = --setup ] && [ "$(id -u)" = 0 ] && { command -v apt-get || command -v dnf; } >/dev/null; then
+    .venv/bin/python -m atoll setup --yes >&2 &
     setup=$!
     trap wait EXIT # never leave the package manager running
 fi
@@ -124,5 +124,5 @@ for path in *ROLES.values(), *(path for _, path in SERVICES.values()), COMMANDS[
 
 [ -z "$setup" ] || wait "$setup"
 
-[ "$kind" != test ] || touch .venv/installed-run .venv/installed-check
-touch ".venv/installed-$kind"
+touch .venv/installed-run
+[ "$kind" = run ] || touch .venv/installed-check .venv/installed-test

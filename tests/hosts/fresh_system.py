@@ -14,6 +14,7 @@ HOSTS = ROOT / "build" / "hosts"
 DEADLINE_S = 1800
 PATIENT = "--workers 1 --set supervisor.ready_deadline_s=300 --set compute.accelerator=tcg"
 USER = "ada"
+ORDINARY_USER = "bob"
 SOURCE = "/srv/atoll"
 CA_BUNDLE = "/etc/ssl/certs/ca-certificates.crt"
 LOCAL_CAS = "/usr/local/share/ca-certificates"
@@ -44,7 +45,10 @@ def copy_sources(target):
 
 
 class FreshSystem:
-    """A system with make, git and a user who may use sudo; Atoll's sources are in `SOURCE`."""
+    """A system with make, git, `USER`, who may use sudo, and `ORDINARY_USER`, who may not.
+
+    Atoll's sources are in `SOURCE`.
+    """
 
     def __init__(self, root: Path, user: str):
         self.root, self.user = root, user
@@ -60,14 +64,14 @@ class FreshSystem:
         # It trusts the certificates that this machine trusts, also after updates.
         shutil.copytree(LOCAL_CAS, root / LOCAL_CAS[1:], dirs_exist_ok=True)
         shutil.copy(CA_BUNDLE, root / CA_BUNDLE[1:])
-        variables = {"PIP_CERT": CA_BUNDLE, "SSL_CERT_FILE": CA_BUNDLE, "ATOLL_INTERPRETED": "1"}
+        variables = {"PIP_CERT": CA_BUNDLE, "SSL_CERT_FILE": CA_BUNDLE}
         variables |= {name: os.environ[name] for name in ("PIP_INDEX_URL",) if name in os.environ}
         lines = [f"export {name}={shlex.quote(value)}\n" for name, value in variables.items()]
         (root / "etc/profile.d/tests.sh").write_text("".join(lines))
         (root / "etc/sudoers.d/tests").write_text("%sudo ALL=(ALL:ALL) NOPASSWD: ALL\n")
-        system.run(
-            f"useradd -m -G sudo -s /bin/bash {USER}; chown -R {user}: {SOURCE}", user="root"
-        )
+        add = "useradd -m -s /bin/bash"
+        script = f"{add} -G sudo {USER}; {add} {ORDINARY_USER}; chown -R {user}: {SOURCE}"
+        system.run(script, user="root")
         return system
 
     def run(self, script, *, user=None, is_online=True):

@@ -7,7 +7,7 @@ import shutil
 import pytest
 
 from atoll import __version__
-from tests.hosts.fresh_system import PATIENT, SOURCE, USER, FreshSystem
+from tests.hosts.fresh_system import ORDINARY_USER, PATIENT, SOURCE, USER, FreshSystem
 from tests.pages import ROOT, matches, steps_of
 
 pytestmark = [pytest.mark.long, pytest.mark.process, pytest.mark.root]
@@ -57,11 +57,29 @@ def test_the_quick_trial_works_as_printed(tmp_path):
         script = install.replace("install . ", f"install {package} ")
         system.run(f"cd {SOURCE}\n{build}\nsudo chown -R {USER} /srv")  # git checks the owner
         system.run(f"cd {SOURCE}\n{script}atoll version | grep -Fx 'atoll {__version__}'")
-        output = system.run(
-            "\n".join(("set +x", "unset ATOLL_INTERPRETED", *commands)), is_online=False
-        )
+        output = system.run("\n".join(("set +x", *commands)), is_online=False)
+        assert "slower, interpreted build" in output
         assert matches("…".join(("", *(one.strip() for one in outputs))), output), output
         system.run(f"pipx uninstall atoll; rm -rf atoll-data {SOURCE}/builder")
+    shutil.rmtree(system.root)
+
+
+def test_an_ordinary_user_gets_a_store(tmp_path):
+    system = FreshSystem.create("bookworm", tmp_path / "system", ORDINARY_USER)
+    refusal = system.run(f"cd {SOURCE}; ! make up")
+    system.run(re.search("Run as root: (.*)", refusal)[1], user="root")
+    packages = system.packages()
+    system.run(f"cd {SOURCE}; make install", user="root")  # what `make test` needs
+    assert system.packages() == packages
+    system.run(f"cd {SOURCE}; make clean", user="root")
+    system.run(f"cd {SOURCE}; make install")
+    script = f"""
+        cd {SOURCE}; make up ARGS='{PATIENT}'; . atoll-data/credentials.env
+        .venv/bin/python tests/hosts/s3_request.py send PUT $AWS_ENDPOINT_URL/photos
+        make down
+    """
+    output = system.run(script, is_online=False)
+    assert matches("…Dashboard …# This is the store and its console. To add servers…", output)
     shutil.rmtree(system.root)
 
 

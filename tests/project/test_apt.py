@@ -36,7 +36,7 @@ touch "$DPKG_ROOT/started"
 def test_a_package_with_a_service(tmp_path):
     files = {
         "bin/apt-get": APT_GET,
-        "bin/sudo": '#!/bin/sh\nexec "$@"\n',
+        "bin/sudo": '#!/bin/sh\n[ "$1" = -n ] || exec "$@"\n',
         "etc/init.d/atoll-sample": INIT_SCRIPT,
         "lib/systemd/system/atoll-sample.service": "[Install]\nWantedBy=multi-user.target\n",
     }
