@@ -1,175 +1,261 @@
-"""Runs the long tests part by part, and resumes an earlier run; `make test-long` calls it.
+"""Runs the long tests part by part, on a frozen copy of one commit; `make test-long` calls it.
 
 A part is a script of tools/long/ or a file with long tests. Arguments select tests as pytest's do.
-Results are kept in build/long.json: delete it to run everything again. The environment variable
-JOBS says how many files run at once, and the output of each goes to build/long/. SANDBOX is a
-command that each file's tests run inside; it must share the temporary folder.
+docs/dev/testing.md describes the environment variables COMMIT, JOBS and SANDBOX.
 """
 
-import hashlib
-import json
+import fcntl
 import os
 import shlex
 import shutil
+import signal
 import subprocess
 import sys
 import time
 from collections import defaultdict
 from concurrent.futures import ThreadPoolExecutor, as_completed
-from dataclasses import asdict, dataclass
+from contextlib import suppress
 from pathlib import Path
 from tempfile import mkdtemp
 from xml.etree import ElementTree
 
-RESULTS = Path("build/long.json")
+from tools.long_inputs import RESULTS, Inputs
+from tools.long_results import Record, Result, table
+
 LOGS = Path("build/long")
-FORMAT = 1
-PYTEST = (sys.executable, "-m", "pytest", "-m", "long or hypothesis")
+COPY = LOGS.absolute() / "checkout"
+"""It stays between runs, with all that has been installed in it."""
+IN_COPY = ("env", f"--chdir={COPY}")
+PYTEST = (f"{COPY}/.venv/bin/python", "-m", "pytest", "-m", "long or hypothesis")
 """`make test` gives Hypothesis tests only a part of their examples."""
 ONLINE = ("tests/hosts/", "tests/project/test_site.py")
 """These tests download packages; they use SANDBOX themselves, for the steps that start a cloud."""
 PART_DEADLINE_S = 9 * 3600
 """Above the longest deadline of a sandbox, which reports its tests one by one."""
+STOP_DEADLINE_S = 60
+EXIT_REFUSED = 2
 
 
-@dataclass(frozen=True)
-class Result:
-    """The outcome of a part.
+def git(*arguments: str | Path) -> str:
+    """Run git, and return its output."""
+    return subprocess.check_output(["git", *arguments], text=True).strip()
+
+
+def resolve(name: str) -> str:
+    """Return the id of a commit; empty if this clone lacks it."""
+    with suppress(subprocess.CalledProcessError):
+        return git("rev-parse", "--quiet", "--verify", "--end-of-options", f"{name}^{{commit}}")
+    return ""
+
+
+def choose_commit(unfinished: str) -> str:
+    """Return the commit to test: the requested one, or that of an unfinished run, or HEAD.
+
+    Raises:
+        ValueError: the requested commit does not exist.
+    """
+    requested = os.environ.get("COMMIT")
+    if unfinished and not requested:
+        if resolve(unfinished):
+            print(f"long: resuming the run of {unfinished[:8]}; COMMIT=HEAD starts a new one")
+            return unfinished
+        print(f"long: this clone lacks {unfinished[:8]}, the commit of the unfinished run")
+    if not (commit := resolve(requested or "HEAD")):
+        raise ValueError(f"{requested or 'HEAD'} is not a commit")
+    has_changes = git("status", "--porcelain", "--", f":!{RESULTS}")
+    print(f"long: testing {commit[:8]}{', without your uncommitted changes' * bool(has_changes)}")
+    return commit
+
+
+def freeze(commit: str) -> None:
+    """Give `COPY` the files of a commit. Ignored files stay, so only what changed is rebuilt."""
+    if not (COPY / ".git").exists():  # --force: after `make clean`, git still knows the folder
+        git("worktree", "add", "--quiet", "--force", "--detach", COPY, commit)
+    git("-C", COPY, "checkout", "--quiet", "--force", "--detach", commit)
+    git("-C", COPY, "clean", "--quiet", "--force", "-d")
+    # An activated environment would lead the tests back to the working tree.
+    os.environ["PATH"] = os.environ["PATH"].replace(f"{Path.cwd()}/.venv/", f"{COPY}/.venv/")
+
+
+class Run:
+    """One run at one commit.
 
     Attributes:
-        commit: see `current_commit`.
-        tests: the ids of the tests that ran; none for a script.
+        results: by part; None until the part has run.
     """
 
-    commit: str
-    has_passed: bool
-    seconds: float
-    tests: list[str]
-    skipped: int = 0
+    def __init__(self, commit: str, record: Record) -> None:
+        self.results: dict[str, Result | None] = {}
+        self._commit = commit
+        self._record = record
+        self._processes: set[subprocess.Popen[bytes]] = set()
 
+    def prepare(self) -> bool:
+        """Build the copy, and install the tests' tools; return whether tests can run."""
+        if not self._run_step("make prepare-long", "make", "prepare-long"):
+            return False
+        # These run every time: they install what the machine lacks, and return at once otherwise.
+        for script in sorted(COPY.glob("tools/long/*.sh")):
+            self._run_step(str(script.relative_to(COPY)), str(script))
+        return True
 
-def current_commit() -> str:
-    """Return the commit's id, followed by a digest of the uncommitted changes if there are any."""
+    def collect(self, arguments: list[str]) -> dict[str, list[str]]:
+        """Return the ids of the selected tests by file."""
+        self._run_step("collection", *PYTEST, "--collect-only", *arguments, "--verbosity=-1")
+        files = defaultdict(list)
+        for test in (LOGS / "collection.log").read_text().partition("\n\n")[0].splitlines():
+            if "::" in test:
+                files[test.partition("::")[0]].append(test)
+        return files
 
-    def git(*arguments: str) -> bytes:
-        return subprocess.check_output(["git", *arguments])
-
-    commit = git("rev-parse", "HEAD").decode().strip()
-    untracked = git("ls-files", "-z", "--others", "--exclude-standard").decode().split("\0")
-    changes = git("diff", "--binary", "HEAD") + b"".join(
-        name.encode() + Path(name).read_bytes() for name in untracked if Path(name).is_file()
-    )
-    return f"{commit}+{hashlib.sha256(changes).hexdigest()[:12]}" if changes else commit
-
-
-def load() -> dict[str, Result]:
-    """Return the results of earlier runs by part."""
-    stored = json.loads(RESULTS.read_text()) if RESULTS.exists() else {}
-    parts = stored["parts"] if stored.get("format") == FORMAT else {}
-    return {name: Result(**fields) for name, fields in parts.items()}
-
-
-def save(results: dict[str, Result]) -> None:
-    """Replace the stored results atomically."""
-    parts = {name: asdict(result) for name, result in results.items()}
-    RESULTS.parent.mkdir(exist_ok=True)
-    draft = RESULTS.with_suffix(".new")
-    draft.write_text(json.dumps({"format": FORMAT, "parts": parts}, indent=1))
-    draft.replace(RESULTS)
-
-
-def run(part: str, *command: str, report: Path | None = None) -> tuple[bool, float]:
-    """Return whether a part's command succeeds and writes its report, and the seconds it takes."""
-    path = LOGS / f"{part}.log"
-    path.parent.mkdir(parents=True, exist_ok=True)
-    start_s = time.monotonic()
-    with path.open("w") as log:
+    def test(self, files: dict[str, list[str]], jobs: int, *, are_whole: bool) -> None:
+        """Run the files that have no valid result. Only results of whole files are recorded."""
+        inputs, stored = Inputs(self._commit), self._record.parts
+        digests = {name: inputs.digest(name) for name in files}
+        valid = {name for name in files if name in stored and stored[name].inputs == digests[name]}
+        for name in files:
+            self.results[name] = stored[name] if name in valid and stored[name].has_passed else None
+        pending = [name for name in files if self.results[name] is None]
+        if jobs > 1:  # the longest first, so that none runs alone at the end
+            pending.sort(key=lambda name: -stored[name].seconds if name in stored else 0)
+        pending.sort(key=valid.__contains__)  # known failures must not hold up a resumed run
+        pool = ThreadPoolExecutor(jobs)
         try:
-            status = subprocess.call(command, stdout=log, stderr=log, timeout=PART_DEADLINE_S)
-        except (subprocess.TimeoutExpired, OSError) as error:
-            print(f"long: {error}", file=log)
-            status = 1
-        if report and not report.exists():
-            print(f"long: {report} is missing; does SANDBOX share the temporary folder?", file=log)
-            status = 1
-    seconds = time.monotonic() - start_s
-    print(f"{f'FAILED, see {path}' if status else f'passed {part}'} ({seconds:.0f} s)", flush=True)
-    return status == 0, seconds
+            running = {
+                pool.submit(self._run_tests, name, files[name], digests[name]): name
+                for name in pending
+            }
+            for future in as_completed(running):
+                self.results[running[future]] = result = future.result()
+                if are_whole:
+                    stored[running[future]] = result
+                    self._record.save()
+        finally:
+            pool.shutdown(wait=False, cancel_futures=True)
+            self._interrupt()
+
+    def _interrupt(self) -> None:
+        """Stop the running parts as Ctrl-C does, so that their fixtures clean up."""
+        processes = list(self._processes)
+        for process in processes:
+            _signal(process, signal.SIGINT)
+        for process in processes:
+            with suppress(subprocess.TimeoutExpired):
+                process.wait(STOP_DEADLINE_S)
+            _signal(process, signal.SIGKILL)
+
+    def _run_step(self, part: str, *command: str) -> bool:
+        has_passed, seconds = self._run(part, *IN_COPY, *command)
+        self.results[part] = Result(self._commit, has_passed, seconds)
+        return has_passed
+
+    def _run_tests(self, part: str, tests: list[str], digest: str) -> Result:
+        """Run the tests of one file. Their temporary files are kept only if one of them fails."""
+        folder = Path(mkdtemp(prefix="long-"))
+        report = folder / "junit.xml"
+        options = ("-v", "-rfEs", "--require-installed", f"--junitxml={report}")
+        sandbox = [] if part.startswith(ONLINE) else shlex.split(os.environ.get("SANDBOX", ""))
+        # In pytest's default folder, the parts that start later would delete them.
+        environment = (*IN_COPY, f"PYTEST_DEBUG_TEMPROOT={folder}")
+        command = (*sandbox, *environment, *PYTEST, *options, *tests)
+        has_passed, seconds = self._run(part, *command, report=report)
+        skips = ".//skipped[@type='pytest.skip']"
+        skipped = len(ElementTree.parse(report).findall(skips)) if report.exists() else 0  # noqa: S314
+        if has_passed:
+            shutil.rmtree(folder, ignore_errors=True)
+        else:
+            print(f"the files of {part} are in {folder}", flush=True)
+        return Result(self._commit, has_passed, seconds, digest, skipped)
+
+    def _run(self, part: str, *command: str, report: Path | None = None) -> tuple[bool, int]:
+        """Return whether a command succeeds and writes its report, and the seconds it takes."""
+        path = LOGS / f"{part.replace(' ', '-')}.log"
+        path.parent.mkdir(parents=True, exist_ok=True)
+        start_s = time.monotonic()
+        with path.open("w") as log:
+            try:
+                # Tests get a process group, which `_interrupt` stops. Steps keep the terminal's,
+                # because sudo may ask for a password.
+                with subprocess.Popen(
+                    command, stdout=log, stderr=log, start_new_session=report is not None
+                ) as process:
+                    status = self._wait(process)
+            except (subprocess.TimeoutExpired, OSError) as error:
+                print(f"long: {error}", file=log)
+                status = 1
+            if report and not report.exists():
+                print(f"long: {report} is missing; does SANDBOX share /tmp?", file=log)
+                status = 1
+        seconds = round(time.monotonic() - start_s)
+        print(f"{f'FAILED, see {path}' if status else f'passed {part}'} ({seconds} s)", flush=True)
+        return status == 0, seconds
+
+    def _wait(self, process: subprocess.Popen[bytes]) -> int:
+        self._processes.add(process)
+        try:
+            return process.wait(PART_DEADLINE_S)
+        finally:
+            self._processes.discard(process)
+            if process.returncode is None:
+                _signal(process, signal.SIGKILL)
+                process.kill()
 
 
-def collect(arguments: list[str]) -> tuple[bool, dict[str, list[str]]]:
-    """Return whether pytest could collect all files, and the ids of the long tests by file."""
-    command = (*PYTEST, "--collect-only", *arguments, "--verbosity=-1")
-    done = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False)
-    if done.returncode:
-        print(done.stdout)
-    files = defaultdict(list)
-    for test in done.stdout.partition("\n\n")[0].splitlines():
-        if "::" in test:
-            files[test.partition("::")[0]].append(test)
-    return done.returncode == 0, files
+def _signal(process: subprocess.Popen[bytes], number: int) -> None:
+    """Send a signal to the process group that a process leads, if there is one."""
+    with suppress(ProcessLookupError):
+        os.killpg(process.pid, number)
 
 
-def run_tests(commit: str, part: str, tests: list[str]) -> Result:
-    """Run the tests of one file. Their temporary files are kept only if one of them fails."""
-    folder = Path(mkdtemp(prefix="long-"))
-    report = folder / "junit.xml"
-    options = ("-v", "-rfEs", "--require-installed", f"--junitxml={report}")
-    sandbox = [] if part.startswith(ONLINE) else shlex.split(os.environ.get("SANDBOX", ""))
-    # In pytest's default folder, the parts that start later would delete them.
-    environment = ("env", f"PYTEST_DEBUG_TEMPROOT={folder}")
-    has_passed, seconds = run(
-        part, *sandbox, *environment, *PYTEST, *options, *tests, report=report
-    )
-    skips = ".//skipped[@type='pytest.skip']"
-    skipped = len(ElementTree.parse(report).findall(skips)) if report.exists() else 0  # noqa: S314
-    if has_passed:
-        shutil.rmtree(folder, ignore_errors=True)
-    else:
-        print(f"the files of {part} are in {folder}", flush=True)
-    return Result(commit, has_passed, seconds, tests, skipped)
+def run_parts(commit: str, record: Record, arguments: list[str], jobs: int) -> bool:
+    """Run and print the table, also if interrupted; return whether every part has passed."""
+    run = Run(commit, record)
+    if not arguments:
+        record.unfinished = commit
+        record.save()
+    is_finished = False
+    with suppress(KeyboardInterrupt):
+        freeze(commit)
+        files = run.collect(arguments) if run.prepare() else {}
+        run.test(files, jobs, are_whole=all((COPY / name).exists() for name in arguments))
+        is_finished = True
+        if not arguments:
+            record.unfinished = ""
+            record.parts = {
+                name: result for name, result in record.parts.items() if (COPY / name).exists()
+            }
+            record.save()
+        if (head := resolve("HEAD")) != commit:
+            here, there = Inputs(head), Inputs(commit)
+            changed = sum(here.digest(name) != there.digest(name) for name in files)
+            print(f"long: HEAD has changed the inputs of {changed} of {len(files)} test files")
+    print(f"\n{table(run.results)}")
+    if not is_finished:
+        print(f"long: interrupted; to resume on another machine, commit {RESULTS}")
+    return is_finished and all(one and one.has_passed for one in run.results.values())
 
 
-def print_table(results: dict[str, Result], resumed: set[str]) -> None:
-    """Print one line for each part, and a total."""
-    print(f"\n{'result':<15} seconds  tests  skipped  part")
-    for name, result in results.items():
-        word = "passed earlier" if name in resumed else "passed" if result.has_passed else "FAILED"
-        print(f"{word:<15} {result.seconds:7.0f} {len(result.tests):6} {result.skipped:8}  {name}")
-    failed = sum(not result.has_passed for result in results.values())
-    print(f"{failed} of {len(results)} parts failed")
-
-
-def main(arguments: list[str], jobs: int) -> int:
-    """Run the parts that have not passed at this commit; return the exit status."""
-    commit, stored = current_commit(), load()
-    results: dict[str, Result] = {}
-    # These run every time: they install what the machine lacks, and return at once otherwise.
-    for script in sorted(Path("tools/long").glob("*.sh")):
-        results[str(script)] = Result(commit, *run(str(script), str(script)), [])
-    is_collected, files = collect(arguments)
-    if not is_collected:
-        results["collecting the tests"] = Result(commit, False, 0, [])
-    resumed = {
-        name
-        for name, last in stored.items()
-        if last.commit == commit and last.has_passed and set(files.get(name, ())) <= set(last.tests)
-    }
-    pending = [name for name in files if name not in resumed]
-    if jobs > 1:  # the longest first, so that none runs alone at the end
-        pending.sort(key=lambda name: -stored[name].seconds if name in stored else 0)
-    pool = ThreadPoolExecutor(jobs)
-    try:
-        running = {pool.submit(run_tests, commit, name, files[name]): name for name in pending}
-        for future in as_completed(running):
-            stored[running[future]] = future.result()
-            save(stored)
-    finally:
-        pool.shutdown(cancel_futures=True)  # after Ctrl-C, no further part starts
-    results |= {name: stored[name] for name in files}
-    print_table(results, resumed)
-    return int(not all(result.has_passed for result in results.values()))
+def main(arguments: list[str]) -> int:
+    """Run the parts that have no valid result; return the exit status."""
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        if number == signal.SIGINT or signal.getsignal(number) != signal.SIG_IGN:  # nohup
+            signal.signal(number, signal.default_int_handler)
+    LOGS.mkdir(parents=True, exist_ok=True)
+    with (LOGS / "lock").open("w") as lock:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            jobs, record = os.environ.get("JOBS") or "1", Record.load()
+            if not jobs.isdecimal() or int(jobs) < 1:
+                raise ValueError(f"JOBS={jobs} is not a positive number")
+            commit = choose_commit("" if arguments else record.unfinished)
+        except BlockingIOError:
+            print(f"long: another run is using {COPY}", file=sys.stderr)
+            return EXIT_REFUSED
+        except ValueError as error:
+            print(f"long: {error}", file=sys.stderr)
+            return EXIT_REFUSED
+        return int(not run_parts(commit, record, arguments, int(jobs)))
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:], max(1, int(os.environ.get("JOBS") or 1))))
+    sys.exit(main(sys.argv[1:]))

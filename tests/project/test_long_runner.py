@@ -1,65 +1,179 @@
-"""`make test-long` continues after a failure, and resumes."""
+"""`make test-long` tests a frozen commit, continues after a failure, and resumes in any clone."""
 
 import os
 import subprocess
 import sys
+import time
 
 import pytest
 
 from tests.schedule import ROOT
+from tools.long_inputs import RESULTS, Inputs
 
-ENVIRONMENT = {"PATH": os.defpath, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+pytestmark = pytest.mark.process
+
 SAMPLE = """
-import os
+import os, time
 from pathlib import Path
 import pytest
 
 @pytest.mark.long
 def test_it(tmp_path):
     (tmp_path / "evidence").touch()
-    with open("build/runs", "a") as runs:
-        runs.write(os.environ.get("INSIDE", "") + "{name} ")
-    assert not Path("build/break-{name}").exists()
+    control = Path(os.environ["TMPDIR"])
+    with (control / "runs").open("a") as runs:
+        runs.write(os.environ["INSIDE"] + "{name} ")
+    while (control / "hold-{name}").exists():
+        time.sleep(0.01)
+    assert not (control / "break-{name}").exists()
+    assert Path("product.py").read_text() == "good"
 """
+FILES = {
+    ".gitignore": "build\n.venv\n__pycache__\n",
+    "Makefile": "prepare-long:\n\tmkdir -p .venv/bin; cp python .venv/bin; chmod +x .venv/bin/*\n",
+    "python": f'#!/bin/sh\nexec {sys.executable} -P "$@"\n',
+    "conftest.py": 'pytest_plugins = ["tests.tiers"]\n',
+    "pytest.ini": "[pytest]\naddopts = --import-mode=importlib\n",
+    "product.py": "good",
+    **{f"tests/test_{name}.py": SAMPLE.format(name=name) for name in "ab"},
+}
 
 
-@pytest.mark.process
-def test_only_what_has_not_passed_at_this_commit_runs(tmp_path):
-    def git(*arguments):
+class Repository:
+    """A repository to run in. The files in `control` steer its tests, and record their runs."""
+
+    def __init__(self, path, control):
+        self.path, self.control = path, control
+
+    def git(self, *arguments):
         author = ("-c", "user.name=Test", "-c", "user.email=test@example.org")
-        subprocess.run(["git", *author, *arguments], cwd=tmp_path, check=True, capture_output=True)
+        return subprocess.check_output(["git", *author, *arguments], cwd=self.path, text=True)
 
-    def run(jobs="1", sandbox=""):
-        """Return the exit status, the parts that ran, and the first column of the table."""
-        (tmp_path / "build" / "runs").write_text("")
-        done = subprocess.run(
-            [sys.executable, ROOT / "tools" / "long.py"],
-            cwd=tmp_path,
-            env=ENVIRONMENT | {"JOBS": jobs, "SANDBOX": sandbox, "TMPDIR": str(tmp_path / "build")},
-            capture_output=True,
+    def commit(self, files):
+        for name, text in files.items():
+            (self.path / name).parent.mkdir(parents=True, exist_ok=True)
+            (self.path / name).write_text(text)
+        self.git("add", ".")
+        self.git("commit", "-qm", "Change")
+        return self.git("rev-parse", "HEAD")[:8]
+
+    def start(self, *arguments, **variables):
+        (self.control / "runs").write_text("")
+        environment = {"PATH": os.defpath, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "INSIDE": ""}
+        environment |= {"PYTHONPATH": str(ROOT), "TMPDIR": str(self.control), **variables}
+        return subprocess.Popen(
+            [sys.executable, "-P", "-m", "tools.long", *arguments],
+            cwd=self.path,
+            env=environment,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
             text=True,
-            check=False,
         )
-        column = [line[:15].strip() for line in done.stdout.splitlines()[-3:-1]]
-        return done.returncode, sorted((tmp_path / "build" / "runs").read_text().split()), column
 
-    for name in "ab":
-        (tmp_path / f"test_{name}.py").write_text(SAMPLE.format(name=name))
-    (tmp_path / "conftest.py").write_text('pytest_plugins = ["tests.tiers"]\n')
-    (tmp_path / ".gitignore").write_text("build\n__pycache__\n")
-    git("init")
-    git("add", ".")
-    git("commit", "-m", "First")
-    (tmp_path / "build").mkdir()
-    (tmp_path / "build" / "break-a").touch()
-    assert run() == (1, ["a", "b"], ["FAILED", "passed"])
-    assert "AssertionError" in (tmp_path / "build" / "long" / "test_a.py.log").read_text()
-    (kept,) = tmp_path.glob("build/long-*")
+    def finish(self, process):
+        """Return the exit status, the tests that ran, and the outcomes and commits of the table."""
+        self.output = process.communicate(timeout=120)[0]
+        rows = [line.split()[1:3] for line in self.output.splitlines() if line[:6] == "tests/"]
+        return process.returncode, self.runs(), list(map(" ".join, rows))
+
+    def run(self, *arguments, **variables):
+        return self.finish(self.start(*arguments, **variables))
+
+    def runs(self):
+        return (self.control / "runs").read_text().split()
+
+
+@pytest.fixture
+def repository(tmp_path):
+    repository = Repository(tmp_path / "first", tmp_path)
+    repository.path.mkdir()
+    repository.git("init", "-q")
+    return repository
+
+
+def test_only_parts_without_a_valid_result_run(repository, tmp_path):
+    first = repository.commit(FILES)
+    (tmp_path / "break-a").touch()
+    assert repository.run() == (1, ["a", "b"], [f"FAILED {first}", f"passed {first}"])
+    assert "AssertionError" in (repository.path / "build/long/tests/test_a.py.log").read_text()
+    (kept,) = tmp_path.glob("long-*")
     assert list(kept.rglob("evidence"))
-    (tmp_path / "build" / "break-a").unlink()
-    assert run() == (0, ["a"], ["passed", "passed earlier"])
-    (tmp_path / "uncommitted.py").touch()
-    assert run(jobs="2", sandbox="env INSIDE=in-") == (0, ["in-a", "in-b"], ["passed", "passed"])
-    (tmp_path / "build" / "long.json").unlink()
-    assert run(sandbox="true") == (1, [], ["FAILED", "FAILED"])
-    assert "junit.xml is missing" in (tmp_path / "build" / "long" / "test_a.py.log").read_text()
+
+    (tmp_path / "break-a").unlink()
+    second = repository.commit({"CHANGELOG.md": "News"})
+    (repository.path / "product.py").write_text("uncommitted")
+    expected = [f"passed {second}", f"passed {first}"]
+    assert repository.run("-k", "test_a") == (0, ["a"], expected[:1])  # possibly not the whole file
+    assert repository.run(JOBS="2", SANDBOX="env INSIDE=in-") == (0, ["in-a"], expected)
+
+    third = repository.commit({})
+    assert repository.run(SANDBOX="true") == (1, [], [f"FAILED {third}"] * 2)
+    assert "xml is missing" in (repository.path / "build/long/tests/test_a.py.log").read_text()
+
+
+def test_another_clone_finishes_an_interrupted_run_while_work_goes_on(repository, tmp_path):
+    first = repository.commit(FILES)
+    (tmp_path / "hold-b").touch()
+    process, deadline_s = repository.start(), time.monotonic() + 120
+    try:
+        while repository.runs() != ["a", "b"]:
+            assert process.poll() is None
+            assert time.monotonic() < deadline_s
+            time.sleep(0.01)
+        assert repository.run() == (2, [], [])
+        assert "another run is using" in repository.output
+    finally:
+        process.terminate()
+        interrupted = repository.finish(process)
+        (tmp_path / "hold-b").unlink()
+    assert interrupted == (1, [], [f"passed {first}", "not run"])
+
+    repository.commit({"product.py": "bad"})
+    repository.git("clone", "-q", ".", tmp_path / "second")
+    clone = Repository(tmp_path / "second", tmp_path)
+    assert clone.run() == (0, ["b"], [f"passed {first}"] * 2)
+    assert "HEAD has changed the inputs of 2 of 2 test files" in clone.output
+    assert '"unfinished": ""' in (clone.path / RESULTS).read_text()
+
+
+@pytest.mark.parametrize(
+    ("variables", "results", "message"),
+    [
+        ({"COMMIT": "nowhere"}, None, "nowhere is not a commit"),
+        ({"JOBS": "0"}, None, "JOBS=0 is not a positive number"),
+        ({}, "<<<<<<< HEAD", f"cannot read {RESULTS}"),
+    ],
+)
+def test_bad_input_is_refused(repository, variables, results, message):
+    repository.commit(FILES | ({RESULTS: results} if results else {}))
+    assert repository.run(**variables) == (2, [], [])
+    assert message in repository.output
+
+
+def test_what_a_part_depends_on(repository, monkeypatch):
+    used = {
+        "tests/a/test_it.py": '"""See docs/page.md."""\nfrom tests.b import imported\n'
+        'from . import near\nrun("-m tests.program", HERE / "script.py")',
+        "tests/a/near.py": 'os.environ.get("SEED", os.environ.get("PATH"))',
+        "tests/a/conftest.py": "import tests.b.fixtures",
+        "tests/b/imported.py": "from benchmarks.load import free_port",
+        "conftest.py": 'pytest_plugins = ["tests.plugin"]',
+    }
+    names = "b/fixtures.py b/script.py b/data.json b/app/main.py plugin.py program/__main__.py"
+    used |= {f"tests/{name}": "" for name in names.split()}
+    used |= {f"tests/{folder}__init__.py": "" for folder in ("", "a/", "b/", "program/")}
+    used |= dict.fromkeys(("benchmarks/load.py", "storage/any.py", "constraints.txt"), "")
+    pages = {"README.md": "", "docs/page.md": ""}
+    others = {"tests/a/test_page.py": 'follow("page.md")', "tests/b/conftest_of_nobody.py": ""}
+    others |= {"tests/project/__init__.py": "", "tests/project/test_all.py": ""}
+    others |= {"tests/program/test_program.py": "", "benchmarks/other.py": ""}
+    inputs = {**used, **pages, **others}
+    repository.commit(inputs | {"CHANGELOG.md": "", RESULTS: ""})
+    monkeypatch.chdir(repository.path)
+    commit = Inputs("HEAD")
+    assert commit.of("tests/a/test_it.py") == (used.keys(), {"SEED"})
+    assert commit.of("tests/a/test_page.py")[0] >= pages.keys()
+    assert commit.of("tests/project/test_all.py")[0] == inputs.keys()
+    digest = commit.digest("tests/a/test_it.py")
+    monkeypatch.setenv("SEED", "2")
+    assert commit.digest("tests/a/test_it.py") != digest
