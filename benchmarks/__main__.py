@@ -12,10 +12,12 @@ import signal
 import sys
 import time
 import traceback
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 
+from atoll.releases import RELEASES
 from benchmarks.load import NotInstalledError
 from benchmarks.machine import Others, describe
 from benchmarks.page.rendering import write_page
@@ -98,18 +100,20 @@ def main() -> int:
         conditions = current_conditions(options.quick)
         names = pending(read_results(page), conditions)
         print(f"Commit {conditions.build}: {len(names)} of {len(PUBLISHED)} suites to measure")
+    if options.against:
+        names = [f"against {options.against}"]
     results: dict[str, list[Row]] = {}
     failed = False
     for name in names:
         try:
-            result = _measure(name, options.quick)
+            result = _measure(name, _suite(name, options.against), options.quick)
             results[name] = result.rows
             if page and name in PUBLISHED:
                 write_results(page, read_results(page) | {name: result})
                 write_page(page)
         except NotInstalledError as missing:
             print(f": skipped, {missing}")
-            failed |= bool(page)
+            failed |= bool(page or options.against)
         except Exception as error:
             print(f": failed, {type(error).__name__}: {error}")
             traceback.print_exc()
@@ -129,11 +133,20 @@ def _selected(names: Sequence[str]) -> list[str]:
     return [suite for name in names for suite in SUITES if name in (suite, suite.partition(".")[0])]
 
 
-def _measure(name: str, quick: bool) -> Result:
+def _suite(name: str, release: str | None) -> Callable[[bool], list[Row]]:
+    """Return the function that runs a suite. A release to compare with is built first."""
+    if release is None:
+        return importlib.import_module(f"benchmarks.{name}").run
+    from benchmarks import against
+
+    return partial(against.run, release, against.build(release))
+
+
+def _measure(name: str, run: Callable[[bool], list[Row]], quick: bool) -> Result:
     """Run a suite, and print its rows."""
     begin_s, conditions, others = time.monotonic(), current_conditions(quick), Others()
     print(f"\n{name}", end="", flush=True)
-    rows = importlib.import_module(f"benchmarks.{name}").run(quick)
+    rows = run(quick)
     share = others.share()
     print(f" ({time.monotonic() - begin_s:.0f} s)", *lines(rows), sep="\n")
     print(f"Commit {conditions.build}; others used {share:.0%} of the cores.", flush=True)
@@ -155,6 +168,12 @@ def _options() -> argparse.Namespace:
         metavar="NAME",
         help=f"one of {', '.join(SUITES)}, or disks for all of its parts; may be repeated",
     )
+    parser.add_argument(
+        "--against",
+        choices=RELEASES,
+        metavar="RELEASE",
+        help=f"compare the main object and volume rows with one of {', '.join(RELEASES)}",
+    )
     parser.add_argument("--json", type=Path, metavar="FILE", help="write the rows there as well")
     parser.add_argument(
         "--page",
@@ -164,6 +183,8 @@ def _options() -> argparse.Namespace:
         "that this commit lacks",
     )
     options = parser.parse_args()
+    if options.against and (options.only or options.page):
+        parser.error("--against cannot be combined with --only or --page")
     for file in (options.json, options.page):
         if file and not file.absolute().parent.is_dir():
             parser.error(f"{file}: there is no such folder")

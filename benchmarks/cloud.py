@@ -36,6 +36,7 @@ class Cloud:
         data: the data folder; `start` makes it.
         flags: of `atoll up`; by default one worker and one device.
         uses_tls: whether the nodes of `--nodes` use TLS, as those of `atoll cluster init` do.
+        program: the `atoll` to run; by default this checkout's.
 
     Attributes:
         port: of the front door.
@@ -59,11 +60,13 @@ class Cloud:
         start_deadline_s: float = START_DEADLINE_S,
         *,
         uses_tls: bool = True,
+        program: Path = ATOLL,
     ) -> None:
         if uses_tls and "--nodes" in flags:
             enable_node_tls(data)
         self.data = data
         self._flags = flags
+        self._program = program
         self._deadline_s = start_deadline_s
         self.port = free_port(PORTS)
         self._process: subprocess.Popen[bytes] | None = None
@@ -99,7 +102,7 @@ class Cloud:
         with self.data.with_suffix(".log").open("ab") as log:
             begin_s = time.monotonic()
             self._process = subprocess.Popen(
-                [ATOLL, "up", "--data", self.data, *flags], stdout=log, stderr=log
+                [self._program, "up", "--data", self.data, *flags], stdout=log, stderr=log
             )
         while not self._is_healthy():
             if self._process.poll() is not None or time.monotonic() - begin_s > self._deadline_s:
@@ -118,7 +121,9 @@ class Cloud:
     def _look_around(self) -> None:
         """Find the processes, and get a token."""
         status = subprocess.run(
-            [ATOLL, "status", "--json", "--data", self.data], check=True, capture_output=True
+            [self._program, "status", "--json", "--data", self.data],
+            check=True,
+            capture_output=True,
         )
         self.pids = {role["name"]: role["pid"] for role in json.loads(status.stdout)["roles"]}
         lines = (self.data / "credentials.env").read_text().splitlines()

@@ -23,7 +23,7 @@ import trio
 
 from atoll.world import real_world
 from benchmarks import nbd_client
-from benchmarks.cloud import Cloud
+from benchmarks.cloud import ATOLL, Cloud
 from benchmarks.load import NotInstalledError
 from benchmarks.report import Row, compare, ratio_row
 from storage.node.running import find_node
@@ -113,18 +113,18 @@ class Rig(NamedTuple):
 
 
 @contextmanager
-def running(nodes: int = 1, parent: Path | None = None) -> Iterator[Rig]:
+def running(nodes: int = 1, parent: Path | None = None, program: Path = ATOLL) -> Iterator[Rig]:
     """Run a cloud with one device on each node. Several nodes use TLS, as new clusters do.
 
     Raises:
         NotInstalledError: fio or qemu-nbd is missing.
     """
-    for program in ("fio", "qemu-nbd"):
-        if shutil.which(program) is None:
-            raise NotInstalledError(f"{program} is not installed")
+    for name in ("fio", "qemu-nbd"):
+        if shutil.which(name) is None:
+            raise NotInstalledError(f"{name} is not installed")
     with tempfile.TemporaryDirectory(dir=parent) as scratch:
         several = ("--nodes", str(nodes)) if nodes > 1 else ()
-        cloud = Cloud(Path(scratch, "data"), ("--devices", "1", *several))
+        cloud = Cloud(Path(scratch, "data"), ("--devices", "1", *several), program=program)
         try:
             cloud.start()
             yield Rig(cloud, VolumeClient(real_world().network, find_node(cloud.data).root))
@@ -150,8 +150,8 @@ def compare_loads(rig: Rig, rounds: int) -> list[Row]:
             uris = rig.attach("v", SIZE_BYTES), f"nbd+unix:///?socket={socket}"
             while not socket.exists() and reference.poll() is None:
                 time.sleep(REST_S)
-            for uri, loops in zip(uris, (5, 1), strict=True):  # until its files are recycled
-                fio(uri, "--rw=write", "--bs=1m", f"--size={SIZE_BYTES}", f"--loops={loops}")
+            fill(uris[0])
+            fill(uris[1], loops=1)
             rows = []
             for load in (*LOADS, CLEANED):
                 if load is CLEANED:
@@ -161,6 +161,11 @@ def compare_loads(rig: Rig, rounds: int) -> list[Row]:
             return rows
         finally:
             reference.kill()
+
+
+def fill(uri: str, loops: int = 5) -> None:
+    """Write a whole volume; by default so often that Atoll recycles its files."""
+    fio(uri, "--rw=write", "--bs=1m", f"--size={SIZE_BYTES}", f"--loops={loops}")
 
 
 def measure(rig: Rig, uri: str, load: Load) -> float:

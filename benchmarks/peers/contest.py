@@ -83,10 +83,12 @@ class Contest:
                 results.append(_load(name, client, work, turn))
 
         target = None if failed else work.target
-        judged = _row(work.title, work, ours, theirs[fair], fair.name, target)
+        judged = rate_row(work.title, work, ours, theirs[fair], fair.name, target)
         yield judged
         if best != fair:
-            yield _row("the same", work, ours, theirs[best], f"{best.name}, which does not sync")
+            yield rate_row(
+                "the same", work, ours, theirs[best], f"{best.name}, which does not sync"
+            )
         if failed:
             yield row(f"    peers that failed {work.title}: {', '.join(failed)}", len(failed))
         if judged["ok"] is False:
@@ -121,7 +123,7 @@ def _load(store: str, client: Client, work: Work, turn: int) -> Answered:
         raise RefusedRequestError(f"{store} failed {work.title}: {error}") from error
 
 
-def _row(
+def rate_row(
     title: str,
     work: Work,
     ours: Sequence[Answered],
@@ -129,6 +131,7 @@ def _row(
     reference: str,
     target: float | None = None,
 ) -> Row:
+    """Return the row of two stores' rounds: their medians, and the median of the rounds' ratios."""
     is_bulk = work.size.size_bytes >= HUGE.size_bytes
     scale, unit = (work.size.size_bytes / 1e6, "MB/s") if is_bulk else (1, "requests/s")
     rates = (median(one.per_s for one in side) * scale for side in (ours, theirs))

@@ -1,11 +1,14 @@
 #!/bin/sh
 # Builds each released version into build/<commit>, so that tests can fill data folders with it.
 #
+#   tools/long/released.sh [RELEASE]    by default, all of them
+#
 # Each is a git worktree. A version that a shallow clone's history lacks is not built.
 set -eu
 cd "$(dirname "$0")/../.."
 
-commits=$(sed -n 's/^ *"[0-9.]*": "\([0-9a-f]*\)",$/\1/p' atoll/releases.py)
+commits=$(sed -n '/^RELEASES/,/^)/s/^ *"'"${1:-[0-9.]*}"'": "\([0-9a-f]*\)",$/\1/p' atoll/releases.py)
+[ -n "$commits" ] || { echo "released: atoll/releases.py has no release ${1:-}" >&2; exit 2; }
 for version in $commits; do
     folder=build/$version
     [ ! -e $folder/.venv/installed-run ] || continue
