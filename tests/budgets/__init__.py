@@ -1,0 +1,1 @@
+"""Budgets for the Python calls and the messages of the main requests."""
