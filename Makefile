@@ -36,6 +36,7 @@ help:
 	@echo "make record-costs  write tests/costs.txt from the last run of these two"
 	@echo "make coverage branch coverage of these two, in build/coverage"
 	@echo "make test-long  clusters under faults, real guests, tempest and OpenTofu; takes hours, resumes"
+	@echo "make prepare-long  build what these need; test-long does this in its frozen copy"
 	@echo "make soak     five nodes with all features under faults, for an hour or more; needs root"
 	@echo "make lint     run the checks alone"
 	@echo "make docs     write the generated pages of docs/"
@@ -96,7 +97,6 @@ coverage: .venv-clients/installed build/tiny.qcow2
 test-long: .venv/installed-run
 	@$(BIN)/python -m tools.long $(ARGS)
 
-# tools/long.py makes this in its frozen copy.
 prepare-long: .venv/compiled .venv-clients/installed build/tiny.qcow2
 
 soak: .venv/compiled .venv-clients/installed build/tiny.qcow2
