@@ -69,6 +69,7 @@ def test_only_a_complete_run_without_deviations_passes_as_one_commit():
         assert "one commit" not in text
 
 
+@pytest.mark.process
 def test_deviations_are_detected(tmp_path, monkeypatch):
     script = "git init; touch README.md a.py; git add .; git -c user.name=a -c user.email=a@b "
     subprocess.run(["sh", "-ec", script + "commit -m a"], cwd=tmp_path, check=True)
