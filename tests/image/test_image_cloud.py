@@ -96,6 +96,7 @@ def begin_upload(cloud: ImageCloud, image: Any, head: str = "") -> socket.socket
     return sock
 
 
+@pytest.mark.process
 @pytest.mark.parametrize("kind", ["cloud", "with_tls"])
 def test_bytes_flow_while_the_control_process_stands_still(
     request: pytest.FixtureRequest, kind: str

@@ -45,8 +45,8 @@ def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RabbitMQ]:
     params=[
         "memory",
         "socket",
-        pytest.param("process", marks=pytest.mark.slow),
-        pytest.param("broker", marks=pytest.mark.slow),
+        pytest.param("process", marks=[pytest.mark.slow, pytest.mark.process]),
+        pytest.param("broker", marks=[pytest.mark.slow, pytest.mark.server]),
     ]
 )
 async def bus(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Bus]:
