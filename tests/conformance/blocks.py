@@ -32,10 +32,15 @@ Target = Path | str
 
 @dataclass(frozen=True)
 class Blocks:
-    """The content of a disk, in which each block differs from all others, of any seed."""
+    """The content of a disk, in which each block differs from all others, of any seed.
+
+    Attributes:
+        base: what the disk holds already. Only a scattered eighth of it is then overwritten.
+    """
 
     seed: int
     size_bytes: int = SIZE_BYTES
+    base: "Blocks | None" = None
 
     @property
     def data(self) -> bytes:
@@ -58,6 +63,7 @@ class Blocks:
             *(f"--size={self.size_bytes}", f"--iodepth={WRITES_IN_FLIGHT}"),
             *(f"--bssplit={WRITE_SIZES}", f"--blockalign={BLOCK_BYTES}"),
             *(f"--randseed={self.seed}", "--refill_buffers", "--scramble_buffers=0"),
+            f"--io_size={self.size_bytes // 8 if self.base else self.size_bytes}",
             *engine,
             *options,
         ]
@@ -79,7 +85,7 @@ class Blocks:
 
     def _describe(self, actual: bytes, earlier: "tuple[Blocks, ...]") -> str:
         origins = {bytes(BLOCK_BYTES): "zeros"}
-        for old in earlier:
+        for old in filter(None, (*earlier, self.base)):
             for number, block in enumerate(split(old.data)):
                 origins[block] = f"stale block {number} of seed {old.seed}"
         for number, block in enumerate(split(self.data)):
@@ -102,7 +108,10 @@ def split(data: bytes) -> Iterator[bytes]:
 def read(source: Target, size_bytes: int) -> bytes:
     """Read the start of a source from its storage, not from the page cache."""
     if not isinstance(source, Path):
-        return _run(["nbdcopy", source, "-"])[:size_bytes]
+        # To a pipe, nbdcopy would send one request at a time.
+        with tempfile.NamedTemporaryFile() as copy:
+            _run(["nbdcopy", source, copy.name])
+            return copy.read(size_bytes)
     with source.open("rb") as file:
         os.fsync(file.fileno())  # The kernel drops only clean pages.
         os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
@@ -113,6 +122,8 @@ def read(source: Target, size_bytes: int) -> bytes:
 def _image(blocks: Blocks) -> bytes:
     with tempfile.TemporaryDirectory() as folder:
         path = Path(folder, "image")
+        if blocks.base:
+            path.write_bytes(blocks.base.data)
         blocks.write(path, "--ioengine=psync", "--direct=0", "--end_fsync=0")
         data = path.read_bytes()
     distinct = set(split(data)) - {bytes(BLOCK_BYTES)}

@@ -16,6 +16,15 @@ def test_concurrent_writes_give_the_expected_image(tmp_path):
     NEW.check(tmp_path / "disk", OLD)
 
 
+def test_a_lost_partial_overwrite_is_named(tmp_path):
+    patched = Blocks(seed=3, size_bytes=OLD.size_bytes, base=OLD)
+    OLD.write(tmp_path / "disk")
+    with pytest.raises(AssertionError, match=r"(?s)^[123]\d\d of 1024 blocks.*stale block"):
+        patched.check(tmp_path / "disk")
+    patched.write(tmp_path / "disk")
+    patched.check(tmp_path / "disk")
+
+
 def test_two_seeds_share_no_block():
     assert not set(split(OLD.data)) & set(split(NEW.data))
 

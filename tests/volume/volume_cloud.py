@@ -1,6 +1,7 @@
 """A real cloud with identity, images and volumes, and its administrator as a client."""
 
 import json
+import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -47,10 +48,16 @@ class VolumeCloud(RunningCloud):
             body = json.loads(answer.read() or "{}")
         return next(iter(body.values())) if isinstance(body, dict) and len(body) == 1 else body
 
-    def image(self, content: bytes) -> str:
+    def download(self, path: str, target: Path) -> None:
+        """Save a response of the Image API to a file."""
+        request = Request(f"{self._urls['image']}/{path}", headers=self._headers)
+        with urlopen(request, timeout=PATIENCE_S) as response, target.open("wb") as file:
+            shutil.copyfileobj(response, file)
+
+    def image(self, content: bytes, disk_format: str = "raw") -> str:
         asked = {
             "name": "tale",
-            "disk_format": "raw",
+            "disk_format": disk_format,
             "container_format": "bare",
             "visibility": "public",
         }
