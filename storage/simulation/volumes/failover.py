@@ -70,8 +70,12 @@ class OutsideGuest:
         """Check that no device has anything that it wrote, because its volume is encrypted."""
         fleet = self._stage.fleet
         files = (file.written for one in fleet.machines for file in one.disk.files.values())
-        values = {value for sector in self._sectors for value in sector.values if value}
-        written = {bytes(filled(value, 1)) for value in values}
+        written = {
+            bytes(filled(value, number, 1))
+            for number, sector in enumerate(self._sectors)
+            for value in sector.values
+            if value
+        }
         for data in map(bytes, (*files, *fleet.segments.values())):
             starts = range(0, len(data), SECTOR_BYTES)
             if not written.isdisjoint(data[at : at + SECTOR_BYTES] for at in starts):
@@ -83,7 +87,7 @@ class OutsideGuest:
 
         async def write(export: Export) -> None:
             if value:
-                await export.write([(first * SECTOR_BYTES, filled(value, len(sectors)))])
+                await export.write([(first * SECTOR_BYTES, filled(value, first, len(sectors)))])
             else:
                 await export.clear(first * SECTOR_BYTES, len(sectors) * SECTOR_BYTES)
 

@@ -50,7 +50,9 @@ class GroupOperator:
 
     async def _write(self) -> None:
         async def write(value: int, export: Export) -> None:
-            await export.write([(value % BLOCKS * BLOCK_BYTES, filled(value, SECTORS_OF_A_BLOCK))])
+            block = value % BLOCKS
+            data = filled(value, block * SECTORS_OF_A_BLOCK, SECTORS_OF_A_BLOCK)
+            await export.write([(block * BLOCK_BYTES, data)])
 
         for _ in range(BURST):
             await trio.sleep(self._stage.fleet.world.random.random() * PAUSE_S_MAX)

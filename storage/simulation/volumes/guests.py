@@ -216,7 +216,7 @@ class Guest:
         for sector in sectors:
             sector.values.append(value)
         if value:
-            await export.write([(offset, filled(value, len(sectors)))])
+            await export.write([(offset, filled(value, numbers.start, len(sectors)))])
         else:
             await export.clear(offset, len(sectors) * SECTOR_BYTES)
         for sector in sectors if life == self._server.life else ():
@@ -233,5 +233,5 @@ class Guest:
     async def _read(self, numbers: range, export: Export, life: int) -> None:
         data = await export.read(numbers.start * SECTOR_BYTES, len(numbers) * SECTOR_BYTES)
         if life == self._server.life:
-            for number, value in zip(numbers, values_in(data), strict=True):
+            for number, value in zip(numbers, values_in(data, numbers.start), strict=True):
                 self._server.sectors[number].read(value)

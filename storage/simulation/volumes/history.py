@@ -7,11 +7,13 @@ arrived. A power cut, and an attachment that ended, take back what no flush has 
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from struct import Struct
 
 from storage.simulation.checker import ViolationError
 
 SECTOR_BYTES = 512
-_VALUE_BYTES = 8
+_STAMP = Struct("<QQ")
+_STAMPS_PER_SECTOR = SECTOR_BYTES // _STAMP.size
 
 
 @dataclass(slots=True)
@@ -41,21 +43,28 @@ class Sector:
         self.told += allowed.index(value)
 
 
-def filled(value: int, count: int) -> memoryview:
-    """Return sectors that hold a value."""
-    return memoryview(value.to_bytes(_VALUE_BYTES, "little") * (SECTOR_BYTES // 8 * count))
+def filled(value: int, first: int, count: int) -> memoryview:
+    """Return the sectors from number `first` on, as a write of a value fills them.
+
+    Each also holds its own number, so that the sectors of one write cannot be swapped unnoticed.
+    """
+    stamps = (_STAMP.pack(value, number) for number in range(first, first + count))
+    return memoryview(b"".join(stamp * _STAMPS_PER_SECTOR for stamp in stamps))
 
 
-def values_in(data: memoryview) -> list[int]:
-    """Return the values of sectors.
+def values_in(data: memoryview, first: int = 0) -> list[int]:
+    """Return the values of the sectors from number `first` on.
 
     Raises:
-        ViolationError: one holds parts of several.
+        ViolationError: a sector holds parts of several, or was written to another address.
     """
-    found = []
-    for start in range(0, len(data), SECTOR_BYTES):
+    values = []
+    for number, start in enumerate(range(0, len(data), SECTOR_BYTES), first):
         sector = bytes(data[start : start + SECTOR_BYTES])
-        if sector != sector[:_VALUE_BYTES] * (SECTOR_BYTES // _VALUE_BYTES):
+        if sector != sector[: _STAMP.size] * _STAMPS_PER_SECTOR:
             raise ViolationError("a sector was torn")
-        found.append(int.from_bytes(sector[:_VALUE_BYTES], "little"))
-    return found
+        value, written_to = _STAMP.unpack_from(sector)
+        if value and written_to != number:
+            raise ViolationError(f"sector {number} holds what was written to sector {written_to}")
+        values.append(value)
+    return values

@@ -67,7 +67,7 @@ class Mover:
                 with suppress(EndedError):
                     await export.read(0, SECTOR_BYTES)
                     raise ViolationError("a server reads a volume that was taken from it")
-                await export.write([(0, filled(1, SECTORS_OF_A_BLOCK))])
+                await export.write([(0, filled(1, 0, SECTORS_OF_A_BLOCK))])
                 raise ViolationError("a server writes to a volume that was taken from it")
 
         async def former_self() -> None:
@@ -180,7 +180,7 @@ class Copier:
             made = await process.volumes.attach(clone, "change")
             async with process.exports.open(f"{clone}:{made.token}") as export:
                 await export.clear(0, 2 * part * SECTOR_BYTES)
-                await export.write([(0, filled(value, part))])
+                await export.write([(0, filled(value, 0, part))])
                 await export.flush()
             await process.volumes.detach(clone, "change")
 

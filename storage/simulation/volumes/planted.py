@@ -13,6 +13,7 @@ import storage.volume.front.recovery
 import storage.volume.front.service
 import storage.volume.increments.chunks
 from atoll.world.simulated import MemoryDisk
+from native.volume import BLOCK_BYTES
 from storage.simulation.patches import Patch, Real
 from storage.simulation.planted import Bug
 from storage.simulation.volumes.faults import Troubles
@@ -119,6 +120,13 @@ async def _snapshot_late(real: Real, volume: Any, *arguments: Any) -> None:
     """Delay one owner, which is harmless while writes are held."""
     await trio.sleep(1 if volume.register.key == GROUP_KEYS[0] else 0)
     await real(volume, *arguments)
+
+
+async def _swap_blocks(real: Real, volume: Any, offset: int, data: memoryview, guard: Any) -> None:
+    first, second = data[:BLOCK_BYTES], data[BLOCK_BYTES : 2 * BLOCK_BYTES]
+    await real(
+        volume, offset, memoryview(b"".join((second, first, data[2 * BLOCK_BYTES :]))), guard
+    )
 
 
 def _suffering(**troubles: float) -> Patch:
@@ -241,6 +249,10 @@ BUGS = {
     "stale-patch": Bug(
         "a backup leaves out a changed block because an earlier patch has it",
         (Patch(storage.volume.increments.chunks, "plan_patch", _ignore_patches), _suffering()),
+    ),
+    "swapped-blocks": Bug(
+        "the first two blocks of a write are stored in each other's place",
+        (Patch(Volume, "_write", _swap_blocks), _suffering()),
     ),
 }
 """All bugs, by name."""

@@ -154,7 +154,9 @@ async def _create(stage: Stage, server: Server) -> None:
         sectors = server.sectors[: stage.pick(range(len(server.sectors))) + 1]
         for sector in sectors:
             sector.values = [next(stage.numbers)]
-        fleet.images[server.key] = b"".join(filled(one.values[0], 1) for one in sectors)
+        fleet.images[server.key] = b"".join(
+            filled(sector.values[0], number, 1) for number, sector in enumerate(sectors)
+        )
         origin = Origin("", "", server.key)
     process = await fleet.alive[0].started()
     size_bytes = len(server.sectors) * SECTOR_BYTES
