@@ -11,12 +11,13 @@ import pytest
 
 from tests.cloud.running_cloud import RunningCloud
 from tests.cloud.swift_client import SwiftClient, log_in
+from tests.distinct import distinct_bytes
 
 pytestmark = pytest.mark.slow
 
 SHORTAGE_S = 4.0
 DESCRIPTORS, CLIENTS = 128, 150
-DATA = bytes(300_000)
+DATA = distinct_bytes(300_000)
 THREE_COPIES = ("--workers", "1", "--devices", "3", "--replicas", "3")
 
 

@@ -8,10 +8,11 @@ import pytest
 from tests.cloud.running_cloud import RunningCloud, wait_for
 from tests.cloud.stopped_device import stopped_device
 from tests.cloud.swift_client import SwiftClient
+from tests.distinct import distinct_bytes
 
 pytestmark = pytest.mark.slow
 
-LARGE = bytes(100_000)
+LARGE = distinct_bytes(100_000)
 
 
 def is_gone(client: SwiftClient, path: str) -> bool:

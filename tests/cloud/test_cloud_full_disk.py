@@ -217,7 +217,7 @@ def test_objects_leave_the_space_of_a_reserved_volume(cloud: RunningCloud) -> No
         client.put("/c")
         assert put_until_full(client, "object", 4 * MIB)
     uri = volume(cloud, "attach", "disk")["uri"]
-    qemu_io(uri, "write -P 1 0 200M", "write -P 2 0 200M", "read -P 2 0 200M")
+    qemu_io(uri, "write -P 1 0 200M", "write -D 2 0 200M", "read -D 2 0 200M")
     assert "disk is overcommitted" in cloud.atoll("volume", "snapshot", "disk", "s").stderr
 
 
@@ -232,7 +232,7 @@ def test_a_trim_gives_space_back_to_objects(cloud: RunningCloud) -> None:
     for name in ("trimmed", "deleted"):
         volume(cloud, "create", name, "--size", "100M")
         uri = volume(cloud, "attach", name)["uri"]
-        qemu_io(uri, "write -P 7 0 100M")
+        qemu_io(uri, "write -D 7 0 100M")
         volume(cloud, "detach", name)
     wait_for(lambda: not volume(cloud, "quota")["open_bytes"], 60)
     uri = volume(cloud, "attach", "trimmed")["uri"]
@@ -249,7 +249,7 @@ def test_a_trim_gives_space_back_to_objects(cloud: RunningCloud) -> None:
         trim = ("qemu-io", "-f", "raw", "-d", "unmap", "-c", "discard 1M 99M", uri)
         fill_then_free("first", lambda: run(*trim))
         fill_then_free("second", lambda: volume(cloud, "delete", "deleted"))
-    qemu_io(uri, "read -P 7 0 1M", "read -P 0 1M 99M")
+    qemu_io(uri, "read -D 7 0 1M", "read -P 0 1M 99M")
 
 
 @pytest.mark.long

@@ -12,6 +12,7 @@ from botocore.exceptions import ClientError
 
 from tests.cloud.running_cloud import RunningCloud, wait_for
 from tests.cloud.swift_client import SwiftClient
+from tests.distinct import distinct_bytes
 from tests.minio_server import Minio, minio_server, s3_client
 from tests.tiers import needs
 
@@ -57,7 +58,7 @@ def fill(s3: Any) -> None:
     s3.create_bucket(Bucket="history")
     s3.create_bucket(Bucket="locked", ObjectLockEnabledForBucket=True)
     for key in KEYS + ODD_KEYS:
-        body = b"" if key.endswith("/") else key.encode() * 3000
+        body = b"" if key.endswith("/") else distinct_bytes(3000 * len(key.encode()), seed=key)
         s3.put_object(Bucket="plain", Key=key, Body=body, Tagging="k=v", Metadata={"m": "1"})
     upload(s3, "parts")
     upload(s3, "sealed-parts", ServerSideEncryption="AES256")

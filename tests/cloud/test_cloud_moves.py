@@ -7,6 +7,7 @@ import pytest
 
 from tests.cloud.running_cloud import RunningCloud
 from tests.cloud.swift_client import SwiftClient
+from tests.distinct import distinct_bytes
 from tests.tiers import needs
 
 pytestmark = pytest.mark.slow
@@ -28,7 +29,7 @@ def cloud(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningCloud]:
 def test_a_container_gets_another_policy(cloud: RunningCloud) -> None:
     with SwiftClient(cloud) as client:
         assert client.put("/photos").status == 201
-        bodies = {"small": b"small", "big": bytes(range(256)) * 2000}
+        bodies = {"small": b"small", "big": distinct_bytes(512_000)}
         etags = {
             name: client.put(f"/photos/{name}", body).headers["etag"]
             for name, body in bodies.items()

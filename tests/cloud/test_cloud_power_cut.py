@@ -41,7 +41,7 @@ def test_what_was_answered_survives(cloud, tmp_path, feature):
         volume(cloud, "create", "disk", "--size", "64M")
         uri = volume(cloud, "attach", "disk")["uri"]
         client.put("/c")
-        qemu_io(uri, "write -P 5 0 24M", "write -P 6 -f 24M 4k")
+        qemu_io(uri, "write -D 5 0 24M", "write -P 6 -f 24M 4k")
         for path, body in bodies.items():
             assert client.put(path, body).status == 201
         stopped = cloud.role_pids()
@@ -55,6 +55,6 @@ def test_what_was_answered_survives(cloud, tmp_path, feature):
     with running_on(left, cloud), SwiftClient(cloud) as client:
         assert [path for path, body in bodies.items() if client.get(path).body != body] == []
         assert {f"/c/{row['name']}" for row in client.listing("/c")} == bodies.keys()
-        qemu_io(uri, "read -P 5 0 24M", "read -P 6 24M 4k")
+        qemu_io(uri, "read -D 5 0 24M", "read -P 6 24M 4k")
         folders = os.listdir(cloud.folder.root / "devices/d0/payload")
         assert set(folders) == {"packs", *(f"{number:02x}" for number in range(256))}

@@ -9,11 +9,12 @@ import trustme
 
 from tests.cloud.running_cloud import RunningCloud, wait_for
 from tests.cloud.swift_client import Broken, Login, SwiftClient, log_in
+from tests.distinct import distinct_bytes
 
 pytestmark = pytest.mark.slow
 
 OTHER_USER = '\n[[user]]\nname = "other:admin"\nkey = "{key}"\nroles = ["admin"]\n'
-HALF = bytes(300_000)
+HALF, REST = distinct_bytes(300_000, seed=1), distinct_bytes(300_000, seed=2)
 
 
 @pytest.mark.parametrize("nodes", [(), ("--nodes", "2")], ids=["alone", "two nodes"])
@@ -28,9 +29,9 @@ def test_users_change_while_clients_go_on(cloud: RunningCloud, nodes: tuple[str,
         users.write_text(before + OTHER_USER.format(key="one"))
         assert cloud.atoll("reload").stdout == "reloaded\n"
         other = log_in(cloud, "other:admin", "one")
-        upload.send(HALF)
+        upload.send(REST)
         assert upload.end().status == 201
-        assert client.get("/c/o").body == HALF + HALF
+        assert client.get("/c/o").body == HALF + REST
         users.write_text(before + "[[user]]")
         refused = cloud.atoll("reload")
         assert refused.returncode == 2

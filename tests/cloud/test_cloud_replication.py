@@ -11,6 +11,7 @@ from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
 from tests.cloud.running_cloud import RunningCloud, wait_for
+from tests.distinct import distinct_bytes
 from tests.tiers import needs
 
 pytestmark = pytest.mark.slow
@@ -68,7 +69,7 @@ def put_parts(s3: Any, key: str) -> str:
     where = {"Bucket": "photos", "Key": key}
     where["UploadId"] = s3.create_multipart_upload(**where)["UploadId"]
     parts = []
-    for number, body in enumerate((b"a" * PART_BYTES, b"b" * 1000), 1):
+    for number, body in enumerate((distinct_bytes(PART_BYTES), b"b" * 1000), 1):
         part = s3.upload_part(**where, PartNumber=number, Body=body)
         parts.append({"PartNumber": number, "ETag": part["ETag"]})
     done = s3.complete_multipart_upload(**where, MultipartUpload={"Parts": parts})

@@ -19,7 +19,7 @@ def test_a_damaged_open_segment_is_salvaged(cloud: RunningCloud) -> None:
     cloud.start(*FLAGS)
     cloud.expected_errors += ("volume salvaged",)
     volume(cloud, "create", "disk", "--size", "1M")
-    qemu_io(volume(cloud, "attach", "disk")["uri"], "write -P 7 0 40k")
+    qemu_io(volume(cloud, "attach", "disk")["uri"], "write -D 7 0 40k")
     (path,) = (cloud.storage.device(0) / "open").iterdir()
     pid = cloud.pid("nbd")
     os.kill(pid, signal.SIGSTOP)
@@ -33,5 +33,5 @@ def test_a_damaged_open_segment_is_salvaged(cloud: RunningCloud) -> None:
     assert done.returncode == 3, done.stderr
     assert done.stdout.startswith("lost     volume default/disk: 1 entries of segment")
     uri = volume(cloud, "attach", "disk")["uri"]
-    qemu_io(uri, "read -P 7 0 8k", "read -P 0 8k 4k", "read -P 7 12k 28k")
+    qemu_io(uri, "read -D 7 0 8k", "read -P 0 8k 4k", "read -D 7 12k 28k")
     assert cloud.atoll("device", "salvage", "0").returncode == 0

@@ -12,11 +12,12 @@ import trustme
 
 from tests.cloud.running_cloud import STORE, RunningCloud, wait_for
 from tests.cloud.swift_client import Broken, Login, SwiftClient, log_in
+from tests.distinct import distinct_bytes
 
 pytestmark = pytest.mark.slow
 
 START_CPU_S_MAX = 6.0  # of all processes; two cores to themselves are up in well under 2 s
-HALF = bytes(range(256)) * 400
+HALF, REST = distinct_bytes(102_400, seed=1), distinct_bytes(102_400, seed=2)
 
 
 def cpu_s(pid: int) -> float:
@@ -93,14 +94,14 @@ def test_requests_under_way_are_finished(cloud: RunningCloud, sign: signal.Signa
         upload.send(HALF)
         cloud.signal(sign)
         wait_for(lambda: refuses_connections(cloud.port))
-        upload.send(HALF)
+        upload.send(REST)
         assert upload.end().status == 201
         assert cloud.wait() == 0
         with pytest.raises(Broken):
             idle.head("/c")
     cloud.start("--workers", "1")
     with SwiftClient(cloud, login) as client:
-        assert client.get("/c/o").body == HALF + HALF
+        assert client.get("/c/o").body == HALF + REST
 
 
 def refuses_connections(port: int) -> bool:

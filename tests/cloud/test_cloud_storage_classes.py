@@ -7,11 +7,12 @@ import pytest
 from tests.cloud.running_cloud import RunningCloud, wait_for
 from tests.cloud.swift_client import SwiftClient
 from tests.cloud.test_cloud_lifecycle import RESTLESS, s3_client
+from tests.distinct import distinct_bytes
 
 pytestmark = pytest.mark.long
 FLAGS = ("--workers", "1", "--devices", "4", "--device-class", "hdd", *RESTLESS)
 QUICK = ("--set", "storage.write_deadline_s=2")
-BODY = bytes(range(256)) * 2000
+BODY = distinct_bytes(512_000)
 
 
 def test_objects_move_to_a_policy_that_was_added_later(cloud: RunningCloud) -> None:

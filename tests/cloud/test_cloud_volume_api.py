@@ -209,7 +209,7 @@ def test_off_site_backups_keep_the_volumes_of_pools_apart(cloud, tmp_path):
     cloud.start("--workers", "1")
     for pool in ("default", "lab"):
         volume(cloud, "--pool", pool, "create", "disk", "--size", "1M")
-    qemu_io(volume(cloud, "--pool", "lab", "attach", "disk")["uri"], "write -P 7 0 1M")
+    qemu_io(volume(cloud, "--pool", "lab", "attach", "disk")["uri"], "write -D 7 0 1M")
     with minio_server(tmp_path / "minio") as minio:
         minio.client().create_bucket(Bucket="backups")
         (operator := Operator(cloud, minio)).add_target(f"--new-key-file {tmp_path}/key")
@@ -221,4 +221,4 @@ def test_off_site_backups_keep_the_volumes_of_pools_apart(cloud, tmp_path):
         assert "manages the pool scratch" in refused.stderr
         operator.offsite("unschedule lab/disk far")
     assert [view["volume"] for view in volume(cloud, "offsite", "schedules")] == ["disk"]
-    qemu_io(volume(cloud, "--pool", "other", "attach", "copy")["uri"], "read -P 7 0 1M")
+    qemu_io(volume(cloud, "--pool", "other", "attach", "copy")["uri"], "read -D 7 0 1M")

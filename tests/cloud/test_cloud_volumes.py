@@ -28,6 +28,7 @@ from storage.volume.printing import attach_lines
 from tests.cloud.running_cloud import ATOLL, RunningCloud, wait_for
 from tests.cloud.swift_client import SwiftClient, log_in
 from tests.cloud.volume_commands import ask, is_refused, options, qemu_io, run, volume
+from tests.distinct import distinct_bytes
 
 MIB = 2**20
 
@@ -39,18 +40,18 @@ def test_the_manual_is_true(cloud: RunningCloud, tmp_path: Path) -> None:
     volume(cloud, "create", "disk", "--size", "64M")
     uri = volume(cloud, "attach", "disk")["uri"]
     image, copy = tmp_path / "image", tmp_path / "copy"
-    image.write_bytes(bytes(range(256)) * 40_000)
+    image.write_bytes(distinct_bytes(10_240_000))
     run("qemu-img", "resize", "-f", "raw", str(image), "64M")
     run("nbdcopy", "--flush", str(image), uri)
     volume(cloud, "snapshot", "disk", "monday")
-    run("qemu-io", "-f", "raw", "-c", "write -P 5 -f 0 1M", "-c", "discard 1M 1M", uri)
+    qemu_io(uri, "write -D 5 -f 0 1M", "discard 1M 1M")
     taken = volume(cloud, "clone", "disk@monday", "test")
     assert taken["size_bytes"] == 64 * MIB
     run("qemu-img", "compare", str(image), volume(cloud, "attach", "test")["uri"])
     (monday,) = volume(cloud, "list")[0]["snapshots"]
     run("qemu-img", "convert", "-f", "raw", "-O", "qcow2", monday["uri"], str(copy))
     run("qemu-img", "compare", "-F", "qcow2", str(image), str(copy))
-    run("qemu-io", "-f", "raw", "-c", "read -P 5 0 1M", "-c", "read -P 0 1M 1M", uri)
+    qemu_io(uri, "read -D 5 0 1M", "read -P 0 1M 1M")
     assert json.loads(run("nbdinfo", "--json", uri))["exports"][0]["export-size"] == 64 * MIB
     for arguments, reason in (
         (("delete", "disk"), "monday"),
@@ -89,9 +90,10 @@ def test_guests_outlive_the_process_that_serves_them(cloud: RunningCloud, tmp_pa
     cloud.start()
     volume(cloud, "create", "disk", "--size", "64M")
     uri = volume(cloud, "attach", "disk")["uri"]
-    writes = [f"write -P {1 + i % 250} {i * 64}k 64k" for i in range(1000)]
-    flushes = [command for one in writes for command in (one, "flush")]
-    commands = [part for command in flushes for part in ("-c", command)]
+    commands = []
+    for offset in range(0, 1000 * 2**16, 2**16):
+        (source := tmp_path / str(offset)).write_bytes(distinct_bytes(2**16, 1, offset))
+        commands += ["-c", f"write -s {source} {offset} 64k", "-c", "flush"]
     with (tmp_path / "output").open("w") as file:  # blocked on a full pipe, it would not reconnect
         guest = subprocess.Popen(
             ["qemu-io", "--image-opts", options(uri), *commands], stdout=file, stderr=file
@@ -108,9 +110,7 @@ def test_guests_outlive_the_process_that_serves_them(cloud: RunningCloud, tmp_pa
         guest.wait()
     output = (tmp_path / "output").read_text()
     assert (guest.returncode, output.count("wrote 65536/65536")) == (0, 1000), output[-2000:]
-    reads = [f"read -P {1 + i % 250} {i * 64}k 64k" for i in range(1000)]
-    commands = [part for command in reads for part in ("-c", command)]
-    assert "failed" not in run("qemu-io", "-f", "raw", *commands, uri)
+    qemu_io(uri, "read -D 1 0 64000k")
 
 
 @pytest.mark.slow
@@ -118,10 +118,18 @@ def test_other_machines_need_tls_and_the_secret(running: RunningCloud, tmp_path:
     ask(running, lambda it: it.create("far", 64 * MIB))
     made = ask(running, lambda it: it.attach("far", "tcp", is_remote=True))
     uri, image = made.uri or "", tmp_path / "image"
-    image.write_bytes(b"\7" * 3 * MIB)
+    image.write_bytes(distinct_bytes(3 * MIB))
     run("nbdcopy", "--flush", str(image), uri)
     words = shlex.split(next(one for one in attach_lines("far", made) if "qemu-system" in one))
-    run("qemu-io", "--object", words[3], "--image-opts", words[5], "-c", "read -P 7 0 3M")
+    run(
+        "qemu-img",
+        "compare",
+        "--object",
+        words[3],
+        "--image-opts",
+        words[5],
+        f"driver=file,filename={image}",
+    )
     assert is_refused(uri.replace("nbds:", "nbd:").partition("?")[0])
     assert is_refused(uri.replace(made.export, "far:" + "0" * 32))
     assert is_refused(uri, "--list")
@@ -130,14 +138,14 @@ def test_other_machines_need_tls_and_the_secret(running: RunningCloud, tmp_path:
 @pytest.mark.long
 def test_images_go_in_and_out(running: RunningCloud, tmp_path: Path) -> None:
     raw, qcow2 = tmp_path / "a, b:c.raw", tmp_path / "image.qcow2"
-    raw.write_bytes(bytes(MIB) + bytes(range(256)) * 4001)
+    raw.write_bytes(bytes(MIB) + distinct_bytes(1_024_256))
     volume(running, "import", "first", str(raw))
     volume(running, "export", "first", str(qcow2))
     run("qemu-img", "compare", "-F", "qcow2", str(raw), str(qcow2))
     atoll, data = f"{shlex.join(ATOLL)} volume", f"--data {running.storage.root}"
     run("sh", "-c", f"{atoll} export first - --format qcow2 {data} | {atoll} import next - {data}")
     run("sh", "-c", f"{atoll} export next - {data} | cat > {tmp_path}/back")
-    assert (tmp_path / "back").read_bytes().rstrip(b"\0") == raw.read_bytes()
+    assert (tmp_path / "back").read_bytes().rstrip(b"\0") == raw.read_bytes().rstrip(b"\0")
     before = qcow2.read_bytes()
     assert running.atoll("volume", "export", "next", str(qcow2)).returncode == 2
     assert qcow2.read_bytes() == before
@@ -154,7 +162,7 @@ def test_images_go_in_and_out(running: RunningCloud, tmp_path: Path) -> None:
 @pytest.mark.long
 def test_killed_commands_leave_nothing_in_the_way(cloud: RunningCloud, tmp_path: Path) -> None:
     cloud.start()
-    (image := tmp_path / "image").write_bytes(b"\7" * MIB)
+    (image := tmp_path / "image").write_bytes(distinct_bytes(MIB, seed=7))
     volume(cloud, "import", "whole", str(image))
     (killer := tmp_path / "qemu-img").write_text("#!/bin/sh\nkill -9 $PPID\n")
     killer.chmod(0o755)
@@ -166,7 +174,7 @@ def test_killed_commands_leave_nothing_in_the_way(cloud: RunningCloud, tmp_path:
     volume(cloud, "import", "half", str(image))
     scratch = VolumeClient(real_world().network, cloud.storage.root, SCRATCH_POOL)
     wait_for(lambda: not trio.run(scratch.volumes), 300)
-    qemu_io(volume(cloud, "attach", "half")["uri"], "read -P 7 0 1M")
+    qemu_io(volume(cloud, "attach", "half")["uri"], "read -D 7 0 1M")
 
 
 @pytest.mark.process
@@ -188,12 +196,12 @@ def test_images_that_name_files_are_refused(tmp_path: Path, flags: str, reason: 
 def test_backups_are_rehearsed_and_restored(cloud: RunningCloud) -> None:
     cloud.start("--set", "storage.volume_rehearsal_interval_s=5")
     volume(cloud, "create", "disk", "--size", "1G")
-    qemu_io(volume(cloud, "attach", "disk")["uri"], "write -P 3 5M 1M")
+    qemu_io(volume(cloud, "attach", "disk")["uri"], "write -D 3 5M 1M")
     assert volume(cloud, "backup", "disk", "monday")["new_bytes"] == 4 * MIB
     wait_for(lambda: volume(cloud, "backups")[0]["rehearsed_s"], 120)
     volume(cloud, "restore", "monday", "again")
     volume(cloud, "limit", "again", "--iops", "100", "--bytes", "50M")
-    qemu_io(volume(cloud, "attach", "again")["uri"], "read -P 3 5M 1M")
+    qemu_io(volume(cloud, "attach", "again")["uri"], "read -D 3 5M 1M")
     usage = volume(cloud, "usage", "disk")
     assert usage == {"disk": {"used_bytes": MIB, "unique_bytes": MIB, "open_bytes": ANY}}
     assert volume(cloud, "quota", "2G")["provisioned_bytes"] == 2048 * MIB
@@ -204,17 +212,17 @@ def test_backups_are_rehearsed_and_restored(cloud: RunningCloud) -> None:
 def test_a_partial_restore_says_what_is_missing(cloud: RunningCloud) -> None:
     cloud.start()
     volume(cloud, "create", "disk", "--size", "8M")
-    qemu_io(volume(cloud, "attach", "disk")["uri"], "write -P 3 0 4M", "write -P 4 4M 4M")
+    qemu_io(volume(cloud, "attach", "disk")["uri"], "write -D 3 0 4M", "write -D 4 4M 4M")
     volume(cloud, "backup", "disk", "monday")
     assert volume(cloud, "restore", "monday", "whole", "--partial")["missing"] == []
     with SwiftClient(cloud, log_in(cloud)) as client:
-        chunk = blake3(bytes([3]) * 4 * MIB).hexdigest()
+        chunk = blake3(distinct_bytes(4 * MIB, seed=3)).hexdigest()
         assert client.delete(f"/volume-backups/chunks/{chunk}").status == 204
     assert cloud.atoll("volume", "restore", "monday", "rest").returncode == 2
     done = cloud.atoll("volume", "restore", "monday", "rest", "--partial", "--json")
     (gap,) = json.loads(done.stdout)["missing"]
     assert (done.returncode, gap["offset"], gap["size_bytes"]) == (1, 0, 4 * MIB)
-    qemu_io(volume(cloud, "attach", "rest")["uri"], "read -P 0 0 4M", "read -P 4 4M 4M")
+    qemu_io(volume(cloud, "attach", "rest")["uri"], "read -P 0 0 4M", "read -D 4 4M 4M")
 
 
 @pytest.mark.long
@@ -268,8 +276,8 @@ def test_a_full_device_gives_room_back(cloud: RunningCloud) -> None:
         volume(cloud, "create", "disk", "--size", "1G", "--overcommit")
         uri = volume(cloud, "attach", "disk")["uri"]
         with pytest.raises(AssertionError, match="No space left"):
-            qemu_io(uri, "write -P 1 0 400M")
-        qemu_io(uri, "discard 1M 399M", "write -P 2 1M 60M", "read -P 1 0 1M")
+            qemu_io(uri, "write -D 1 0 1M", "write -P 1 1M 399M")
+        qemu_io(uri, "discard 1M 399M", "write -P 2 1M 60M", "read -D 1 0 1M")
         # In small steps, because the volume still takes space in the background.
         with (folder / "other").open("wb", buffering=0) as other:
             while shutil.disk_usage(folder).free > 8 * MIB:
@@ -288,10 +296,10 @@ def test_volumes_are_covered_by_what_covers_objects(cloud: RunningCloud) -> None
     cloud.start(
         "--workers", "1", "--devices", "4", *policies, "--set", "storage.write_deadline_s=5"
     )
-    devices, reads = cloud.storage.devices, ("read -P 1 0 8M", "read -P 2 8M 1M")
+    devices, reads = cloud.storage.devices, ("read -D 1 0 8M", "read -D 2 8M 1M")
     ask(cloud, lambda it: it.create("disk", 64 * MIB))
     uri = ask(cloud, lambda it: it.attach("disk", "guest")).uri or ""
-    qemu_io(uri, "write -P 1 0 8M")
+    qemu_io(uri, "write -D 1 0 8M")
     ask(cloud, lambda it: it.flatten("disk"))
     wait_for(lambda: not list(devices.glob("*/open/*")), 120)
     for path in sorted(devices.glob("*/payload/??/*"))[:2]:
@@ -303,7 +311,7 @@ def test_volumes_are_covered_by_what_covers_objects(cloud: RunningCloud) -> None
     moved = cloud.atoll("volume", "policy", "cold", patience_s=600)
     assert moved.returncode == 0, moved.stderr
     assert sum(path.stat().st_size for path in devices.glob("*/payload/??/*")) < 13 * MIB
-    qemu_io(uri, "write -P 2 8M 1M")
+    qemu_io(uri, "write -D 2 8M 1M")
     cloud.kill("nbd")
     ask(cloud, lambda it: it.get("disk"))
     qemu_io(uri, *reads)
@@ -318,7 +326,7 @@ def test_volumes_are_covered_by_what_covers_objects(cloud: RunningCloud) -> None
 @pytest.mark.long
 def test_a_volume_begins_with_an_object_of_parts(running: RunningCloud) -> None:
     async def part(number: int) -> AsyncIterator[bytes]:
-        yield bytes([number]) * 20 * MIB
+        yield distinct_bytes(20 * MIB, seed=number, offset=(number - 1) * 20 * MIB)
 
     async def work(client: VolumeClient) -> None:
         data = running.storage.root
@@ -335,7 +343,7 @@ def test_a_volume_begins_with_an_object_of_parts(running: RunningCloud) -> None:
             with trio.fail_after(300):
                 while is_lent:
                     is_lent = bool(await account.list("data"))
-                    qemu_io(uri, "read -P 1 0 20M", "read -P 2 20M 20M", "read -P 0 40M 24M")
+                    qemu_io(uri, "read -D 1 0 20M", "read -D 2 20M 20M", "read -P 0 40M 24M")
                     await trio.sleep(10)
 
     ask(running, work)

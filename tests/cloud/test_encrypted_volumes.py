@@ -8,6 +8,7 @@ import pytest
 
 from tests.cloud.running_cloud import wait_for
 from tests.cloud.volume_commands import files_with, is_refused, qemu_io, run, volume
+from tests.distinct import distinct_bytes
 from tests.minio_server import minio_server
 from tests.volume.test_offsite_cloud import Operator
 from tests.volume.test_volume_cloud import inside
@@ -84,14 +85,14 @@ def test_the_setting_encrypts_cinders_volumes_and_the_commands(tmp_path):
     with volume_cloud(data) as cloud:
         assert volume(cloud, "create", "disk", "--size", "16M")["is_encrypted"]
         assert not volume(cloud, "create", "p", "--size", "16M", "--no-encrypted")["is_encrypted"]
-        first = cloud.make("volume", size=1, imageRef=cloud.image(b"\1" * 2**23))
+        first = cloud.make("volume", size=1, imageRef=cloud.image(distinct_bytes(2**23, seed=1)))
         assert inside(cloud, first, *WRITES)
         snapshot = cloud.make("snapshot", volume_id=first["id"])
         backup = cloud.make("backup", volume_id=first["id"])
         for source in ({"snapshot_id": snapshot["id"]}, {"backup_id": backup["id"]}):
-            assert inside(cloud, cloud.make("volume", **source), *READS, "read -P 1 7M 1M")
+            assert inside(cloud, cloud.make("volume", **source), *READS, "read -D 1 7M 1M")
         plain = cloud.make("volume", size=1, volume_type="__DEFAULT__")
-        assert inside(cloud, plain, "write -P 2 0 1M")
+        assert inside(cloud, plain, "write -D 2 0 1M")
         copy = cloud.make("volume", source_volid=plain["id"])
-        assert inside(cloud, copy, "read -P 2 0 1M", *WRITES)
+        assert inside(cloud, copy, "read -D 2 0 1M", *WRITES)
     assert files_with(PLAINTEXT, data) == []

@@ -17,6 +17,7 @@ import trio
 from atoll.world import real_world
 from storage.volume.client import VolumeClient
 from tests.cloud.running_cloud import RunningCloud, wait_for
+from tests.qemu_io import qemu_programs
 
 T = TypeVar("T")
 
@@ -49,8 +50,10 @@ def ask(cloud: RunningCloud, work: Callable[[VolumeClient], Awaitable[T]]) -> T:
 
 
 def qemu_io(uri: str, *commands: str) -> None:
-    """Read or write an export; each write is forced to the devices."""
-    run("qemu-io", "-f", "raw", *(part for one in commands for part in ("-c", one)), uri)
+    """Run commands of `tests/qemu_io.py` on an export; each write is forced to the devices."""
+    with qemu_programs(uri, commands) as programs:
+        for program in programs:
+            run(*program)
 
 
 def files_with(data: bytes, folder: Path) -> list[Path]:

@@ -12,8 +12,10 @@ BLOCK_BYTES, BLOCKS, WRITERS = 4096, 512, 4
 SHARED = Path("/mnt")
 
 
-def content(number):
-    return (MARK + number.to_bytes(8)) * (BLOCK_BYTES // 32) if number else bytes(BLOCK_BYTES)
+def content(number, block):
+    """Return what a write puts into one block of the disk."""
+    stamp = MARK + number.to_bytes(4) + block.to_bytes(4)
+    return stamp * (BLOCK_BYTES // len(stamp)) if number else bytes(BLOCK_BYTES)
 
 
 def work(writer):
@@ -22,19 +24,23 @@ def work(writer):
     buffer, base = memoryview(mmap.mmap(-1, BLOCKS * BLOCK_BYTES)), writer * BLOCKS * BLOCK_BYTES
     rng, numbers, number, slowest_s = random.Random(writer), [0] * BLOCKS, 0, 0
 
+    def expected(first, count):
+        blocks = range(first, first + count)
+        return b"".join(content(numbers[block], writer * BLOCKS + block) for block in blocks)
+
     def check(first, count):
         view = buffer[: count * BLOCK_BYTES]
         assert os.preadv(disk, [view], base + first * BLOCK_BYTES) == len(view)
-        assert bytes(view) == b"".join(map(content, numbers[first : first + count]))
+        assert bytes(view) == expected(first, count)
 
     while not (SHARED / "stop").exists():
         for _ in range(10):
             start_s, count, number = time.monotonic(), rng.choice((1, 1, 1, 8, 80)), number + 1
             first, view = rng.randrange(BLOCKS - count), buffer[: count * BLOCK_BYTES]
             check(first, count)  # so no overwrite hides a loss
-            view[:] = content(number) * count
-            assert os.pwrite(disk, view, base + first * BLOCK_BYTES) == len(view)
             numbers[first : first + count] = [number] * count
+            view[:] = expected(first, count)
+            assert os.pwrite(disk, view, base + first * BLOCK_BYTES) == len(view)
             slowest_s = max(slowest_s, time.monotonic() - start_s)
         with (SHARED / "progress").open("a") as progress:
             progress.write(".")

@@ -58,7 +58,7 @@ def test_two_of_five_machines_are_destroyed(tmp_path):
             writing_guest(new_volume(survivor, "guest")) as more_blocks,
         ):
             prometheus.wait_until_clear(*SHORT)
-            qemu_io(orphan, "write -P 7 0 40M", "write -P 8 40M 4k")
+            qemu_io(orphan, "write -D 7 0 40M", "write -P 8 40M 4k")
             destroy_and_wait(leader, checker.nodes, prometheus)
             more_objects()
             more_blocks()
@@ -77,5 +77,5 @@ def test_two_of_five_machines_are_destroyed(tmp_path):
         fsck = survivor.atoll("fsck", "--json", patience_s=PATIENCE_S)
         assert fsck.returncode == 0, fsck.stdout + fsck.stderr
         assert json.loads(fsck.stdout)["short"] == 0
-        qemu_io(attach(survivor, "orphan", Mode.TAKE_OVER), "read -P 7 0 40M", "read -P 8 40M 4k")
+        qemu_io(attach(survivor, "orphan", Mode.TAKE_OVER), "read -D 7 0 40M", "read -P 8 40M 4k")
         assert [node.surprises() for node in nodes] == [[]] * 5

@@ -15,6 +15,7 @@ from tests.cloud.running_cloud import wait_for
 from tests.cluster.machines import CLIENT, active_of, three_machines
 from tests.cluster.recording_client import RecordingClient, log_in, request
 from tests.compute.real_user import NOVA, User
+from tests.distinct import distinct_bytes
 
 pytestmark = [pytest.mark.sandbox, pytest.mark.long]
 
@@ -51,7 +52,7 @@ def test_a_standby_forwards_with_the_clients_address_and_its_own_catalogue(machi
 
 def test_a_large_image_passes_through_a_standby(machines):
     _, standby = standby_of(machines)
-    token, data = log_in(standby).token, os.urandom(2**20) * 64
+    token, data = log_in(standby).token, distinct_bytes(64 * 2**20)
     image = {"name": "large", "disk_format": "raw", "container_format": "bare"}
     path = request(standby.address, "POST", "/image/v2/images", image, token).body["file"]
     connection = HTTPConnection(standby.address, 5000, timeout=120)

@@ -40,7 +40,7 @@ def wait_until_whole(node, out):
 def test_a_disk_dies_returns_and_is_salvaged(nodes, tmp_path):  # noqa: F811
     cloud = nodes[0]
     cloud.start(*FLAGS, *QUICK, "--devices", "4", "--replicas", "3")
-    qemu_io(uri := attach(cloud), "write -P 1 0 1M", "write -P 1 1M 4k")
+    qemu_io(uri := attach(cloud), "write -D 1 0 1M", "write -P 1 1M 4k")
     with SwiftClient(cloud, log_in(cloud)) as client:
         client.put("/c")
         for number in range(20):
@@ -56,7 +56,7 @@ def test_a_disk_dies_returns_and_is_salvaged(nodes, tmp_path):  # noqa: F811
     assert "held back by guard maintenance" in cloud.atoll("health").stdout
     must(cloud, "node", "maintenance", "off")
     wait_until_whole(cloud, [number])
-    qemu_io(uri, "read -P 1 0 1M")
+    qemu_io(uri, "read -D 1 0 1M")
 
     shutil.move(tmp_path / "away", folder)
     wait_until_whole(cloud, [])

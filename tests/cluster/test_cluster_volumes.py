@@ -25,21 +25,21 @@ def test_a_volume_goes_from_node_to_node(cluster: RunningCluster) -> None:
     one, two, three, *_ = cluster.nodes
     ask(three, lambda client: client.create("disk", 2**26))
     source = attach(one, "source")
-    qemu_io(source, "write -P 1 0 2M")
+    qemu_io(source, "write -D 1 0 2M")
     wait_for(lambda: sum(bool(open_segments(node)) for node in cluster.nodes) >= 3)
     target = attach(two, "target", Mode.BESIDE)
-    qemu_io(target, "read -P 1 0 2M", "write -P 2 1M 9M")
+    qemu_io(target, "read -D 1 0 2M", "write -D 2 1M 9M")
     ask(three, lambda client: client.detach("disk", "source"))
     assert is_refused(source)
-    qemu_io(target, "write -P 3 10M 1M")
-    reads = ("read -P 1 0 1M", "read -P 2 1M 9M", "read -P 3 10M 1M")
+    qemu_io(target, "write -D 3 10M 1M")
+    reads = ("read -D 1 0 1M", "read -D 2 1M 9M", "read -D 3 10M 1M")
     with two.paused():
         taken = attach(three, "taken", Mode.TAKE_OVER)
-        qemu_io(taken, *reads, "write -P 4 11M 1M")
+        qemu_io(taken, *reads, "write -D 4 11M 1M")
     assert is_refused(target)
     ask(one, lambda client: client.detach("disk", "taken"))
     wait_for(lambda: not any(map(open_segments, cluster.nodes)), 120)
-    qemu_io(attach(two, "again"), *reads, "read -P 4 11M 1M")
+    qemu_io(attach(two, "again"), *reads, "read -D 4 11M 1M")
 
 
 @pytest.mark.long
@@ -47,10 +47,10 @@ def test_a_guest_finds_all_after_all_nodes_were_killed(cluster: RunningCluster) 
     node = cluster.nodes[0]
     volume(node, "create", "other", "--size", "1G")
     uri = volume(node, "attach", "other")["uri"]
-    qemu_io(uri, "write -P 1 0 40M")
+    qemu_io(uri, "write -D 1 0 40M")
     cluster.cut_power()
     cluster.start()
-    qemu_io(uri, "read -P 1 0 40M", "write -P 2 40M 1M")
+    qemu_io(uri, "read -D 1 0 40M", "write -D 2 40M 1M")
 
 
 @pytest.mark.long

@@ -88,7 +88,7 @@ def fill(shell, has_servers):
         must(shell, "atoll launch tiny web --size nano")
         must(shell, "atoll ssh web 'echo written > /root/note && sync'")
     must(shell, "atoll volume create disk --size 16M && atoll identity project create kept")
-    qemu_io(uri := attach(shell), "write -P 7 0 1M")
+    qemu_io(uri := attach(shell), "write -D 7 0 1M")
     return uri
 
 
@@ -96,7 +96,7 @@ def check(shell, has_servers):
     eventually(shell, "rm -rf copy; " + aws("sync s3://kept copy"))
     must(shell, "diff -r copy ../objects")
     eventually(shell, "(. $ATOLL_DATA/credentials.env; openstack project show kept)")
-    qemu_io(attach(shell, "--take-over"), "read -P 7 0 1M", "write -P 8 1M 1M")
+    qemu_io(attach(shell, "--take-over"), "read -D 7 0 1M", "write -D 8 1M 1M")
     if has_servers:
         assert eventually(shell, "atoll ssh web cat /root/note").endswith("written")
 
@@ -115,7 +115,7 @@ def test_a_plain_cloud_grows(machines, origin):
         one.prologue.pop()
     assert "run: atoll down" in one.run("atoll cluster init --address 198.18.0.1")[1]
     page.follow("Convert the first machine")
-    qemu_io(uri, "read -P 7 0 1M")
+    qemu_io(uri, "read -D 7 0 1M")
     if origin is not True:
         eventually(one, "atoll upgrade finish")
     page.follow("Join the others")
@@ -140,14 +140,14 @@ def test_two_of_three_machines_are_lost(machines, has_servers):
     if has_servers:
         must(one, f"{service} --enable)")
     must(three, "atoll volume create own --size 16M")
-    qemu_io(own := attach(three, name="own"), "write -P 9 0 1M")
+    qemu_io(own := attach(three, name="own"), "write -D 9 0 1M")
     for machine in machines[:2]:
         machine.power_off()
     preview, report = page.follow("See what survives", "Recover")
     assert "/own" not in preview
     for output in (preview, report.partition("has a quorum again")[2]):
         assert "/disk: its last writes may be missing" in output
-    qemu_io(own, "read -P 9 0 1M", "write 1M 4k")  # a surviving writer keeps its attachment
+    qemu_io(own, "read -D 9 0 1M", "write 1M 4k")  # a surviving writer keeps its attachment
     check(three, has_servers)
 
     if not has_servers:

@@ -51,11 +51,11 @@ def test_the_newest_writes_are_counted_and_repaired(cloud: RunningCloud) -> None
             file.write(b"rot")
 
     cloud.start(*FLAGS)
-    qemu_io(uri := attach(cloud), "write -P 1 0 1M", "write -P 1 1M 4k")
+    qemu_io(uri := attach(cloud), "write -D 1 0 1M", "write -P 1 1M 4k")
     flip(written()[0])
     assert count("fsck") == (1, {"default/disk": 2})
     wait_for(lambda: count("fsck") == (0, {}), 120)
-    qemu_io(uri, "read -P 1 0 1M", "write -P 2 0 1M", "write -P 2 1M 4k", "sleep 1000")
+    qemu_io(uri, "read -D 1 0 1M", "write -D 2 0 1M", "write -P 2 1M 4k", "sleep 1000")
     assert cloud.stop() == 0
     first, *others = written()
     first.unlink()
@@ -76,7 +76,7 @@ def test_guests_go_on_without_a_disk_that_hangs(cloud: RunningCloud, tmp_path: P
             assert list(disk.folder.glob("open/*"))
             with disk.hanging():
                 go_on()
-                qemu_io(attach(cloud, "new"), "write -P 1 0 1M", "read -P 1 0 1M")
+                qemu_io(attach(cloud, "new"), "write -D 1 0 1M", "read -D 1 0 1M")
     finally:
         cloud.end()
         disk.unmount()

@@ -32,9 +32,7 @@ from tests.compute.rigs import CLOUD, QemuRig, guest, new_id
 pytestmark = [pytest.mark.long, pytest.mark.sandbox]
 
 SAME_ADDRESS = ("--set", "control.listen=127.0.0.1:5000")
-FILL = (
-    "head -c 1048576 /dev/urandom >/run/m; for n in $(seq 24); do cat /run/m; done >/dev/vdb; sync"
-)
+FILL = "head -c 25165824 /dev/urandom >/dev/vdb; sync"
 DIGEST = "echo 3 >/proc/sys/vm/drop_caches; head -c 25165824 /dev/vdb | md5sum"
 WRITE = """rm -f /run/stop /run/last; (n=0; until [ -e /run/stop ]; do n=$((n + 1))
 printf '%4095d\\n' $n | dd of=/dev/vdb bs=4096 seek=$((8191 + n)) conv=notrunc,fsync ||

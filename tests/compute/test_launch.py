@@ -25,11 +25,12 @@ from tests.compute.aws import HOST, aws_cloud, upload_image
 from tests.compute.launch_samples import bootable_iso, write_catalog
 from tests.compute.nova import nova
 from tests.compute.test_metadata import KEY
+from tests.distinct import distinct_bytes
 from tests.image.web_server import WebServer
 
 pytestmark = pytest.mark.slow
 
-DISK = b"a disk" * 200_000
+DISK = distinct_bytes(1_200_000)
 CONSOLE = f"""Authorized keys from /home/ann/.ssh/authorized_keys for user ann
 -----BEGIN SSH HOST KEY KEYS-----
 {KEY}

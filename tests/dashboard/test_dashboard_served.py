@@ -11,6 +11,7 @@ import trustme
 from atoll.world import real_world
 from identity.bootstrap import first_passwords, secret_of
 from tests.cloud.running_cloud import RunningCloud
+from tests.distinct import distinct_bytes
 from tests.tiers import needs
 
 pytestmark = pytest.mark.slow
@@ -53,7 +54,7 @@ def test_objects_over_tls(cloud: RunningCloud, tmp_path: Path) -> None:
     (cookie,) = browser.cookies
     assert cookie.secure
 
-    data = bytes(range(256)) * 40_000  # more than one piece
+    data = distinct_bytes(10_240_000)  # more than one piece
     browser.post(f"{url}/objects", data={"do": "create", "name": "photos"}, timeout=60)
     files = {"file": ("ä.bin", data)}
     stored = browser.post(f"{url}/objects/photos", files=files, timeout=60)

@@ -9,12 +9,13 @@ from atoll.sql.transaction import SYSTEM
 from image.model import locations
 from storage.model.reserved import parts_of
 from tests.atoll.web.asgi_client import Answer
+from tests.distinct import distinct_bytes
 from tests.identity.identity_cloud import IdentityCloud, Person
 
 BINARY = {"Content-Type": "application/octet-stream"}
 PATCH = {"Content-Type": "application/openstack-images-v2.1-json-patch"}
 RAW = {"disk_format": "raw", "container_format": "bare"}
-DATA = bytes(range(256)) * 1000
+DATA = distinct_bytes(256_000)
 
 
 async def create(person: Person, **attributes: object) -> Any:

@@ -40,7 +40,7 @@ def test_a_volume_moves_between_two_versions(tmp_path, tls):
         for turn, node in enumerate((new, old, new)):
             start = turn * 2**24
             more = [f"-P {block + 1} {start + block * 4096} 4k" for block in range(40)]
-            more.append(f"-P {turn + 1} {start + 2**20} 12M")
+            more.append(f"-D {turn + 1} {start + 2**20} 12M")
             uri = volume(node, "attach", "disk")["uri"]
             qemu_io(uri, *(f"read {one}" for one in writes), *(f"write {one}" for one in more))
             assert all(any(one.storage.devices.glob("*/open/*")) for one in nodes)

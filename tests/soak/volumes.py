@@ -3,6 +3,7 @@
 import random
 import select
 import subprocess
+import tempfile
 from itertools import groupby
 
 from tests.cloud.running_cloud import RunningCloud
@@ -25,6 +26,7 @@ class Guest:
     def __init__(self, node: RunningCloud, name: str, patterns: bytes = bytes(BLOCKS)) -> None:
         self.name = name
         self.patterns = bytearray(patterns)
+        self._source = tempfile.NamedTemporaryFile(buffering=0)  # noqa: SIM115 - see `close`
         uri = volume(node, "attach", name, "--as", "guest")["uri"]
         image = f"{options(uri)},reconnect-delay={PATIENCE_S}"
         self._process = subprocess.Popen(
@@ -37,7 +39,7 @@ class Guest:
         self._expect_prompt("open")
 
     def close(self) -> None:
-        with self._process:
+        with self._source, self._process:
             self._process.kill()
 
     def step(self, chance: random.Random) -> None:
@@ -45,9 +47,19 @@ class Guest:
         count = chance.choice((1, 1, 1, 8, 64))
         first = chance.randrange(BLOCKS - count + 1)
         self.check(first, count)
-        pattern = chance.randrange(1, 256) if chance.random() < 0.9 else 0
-        self._run(f"write -q {f'-P {pattern}' if pattern else '-z -u'} {4 * first}k {4 * count}k")
-        self.patterns[first : first + count] = [pattern] * count
+        # `check` reads block by block, because a read can compare with only one pattern.
+        sample = chance.randrange(count)
+        compared = f"-P {self.patterns[first + sample]} -s {4 * sample}k -l 4k"
+        self._run(f"read -q {compared} {4 * first}k {4 * count}k")
+        if chance.random() < 0.9:
+            patterns = chance.sample(range(1, 256), count)  # so that no two blocks are equal
+            self._source.seek(0)
+            self._source.write(b"".join(bytes([pattern]) * 4096 for pattern in patterns))
+            self._run(f"write -q -s {self._source.name} {4 * first}k {4 * count}k")
+        else:
+            patterns = [0] * count
+            self._run(f"write -q -z -u {4 * first}k {4 * count}k")
+        self.patterns[first : first + count] = patterns
         if chance.random() < 0.3:
             self.flush()
 

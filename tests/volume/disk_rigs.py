@@ -7,6 +7,7 @@ from uuid import uuid4
 import trio
 
 from atoll.world import real_world
+from tests.qemu_io import qemu_programs
 from volume.driver.files.driver import FilesDriver
 from volume.driver.interface import Driver
 
@@ -33,9 +34,10 @@ async def read(driver: Driver, disk_id: str, size_bytes: int, offset: int = 0) -
 async def qemu_io(uri: str, *commands: str) -> bool:
     """Return whether a client of an export can do all that; long paths are too much for it."""
     address, _, socket = uri.partition("?socket=")
-    words = [word for command in commands for word in ("-c", command)]
     mode = ["-r"] if all(one.startswith("read") for one in commands) else []
-    command = ("qemu-io", "-f", "raw", *mode, *words, f"{address}?socket={Path(socket).name}")
-    with trio.fail_after(60):
-        done = await trio.run_process(command, cwd=Path(socket).parent, check=False)
-    return done.returncode == 0
+    relative = f"{address}?socket={Path(socket).name}"
+    with trio.fail_after(60), qemu_programs(relative, commands, *mode) as programs:
+        for program in programs:
+            if (await trio.run_process(program, cwd=Path(socket).parent, check=False)).returncode:
+                return False
+    return True

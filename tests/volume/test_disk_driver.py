@@ -112,13 +112,13 @@ async def test_a_disk_in_use_is_cloned_grown_and_taken_away(driver: Driver) -> N
         for clone in clones:
             nursery.start_soon(driver.clone, clone, MIB, disk)
     await driver.grow(disk, 2 * MIB)
-    assert await qemu_io(uri, "write -P 98 0 2M")
+    assert await qemu_io(uri, "write -D 98 0 2M")
     assert [await read(driver, clone, 2) for clone in clones] == [b"aa", b"aa"]
     await driver.unexport(disk, order.export_id)
     assert not await qemu_io(uri, "read 0 4k")
     uri = await driver.export(Open(disk_id=disk, export_id=new_id(), is_read_only=True))
     assert not await qemu_io(uri, "write 0 4k")
-    assert await qemu_io(uri, "read -P 98 0 2M")
+    assert await qemu_io(uri, "read -D 98 0 2M")
 
 
 @pytest.mark.parametrize("driver", REAL[:2], indirect=True)

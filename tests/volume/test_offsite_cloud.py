@@ -19,6 +19,7 @@ from storage.metrics import OFFSITE_SCHEDULES
 from storage.volume.client import VolumeClient
 from storage.volume.nbd.client import open_export
 from tests.cloud.running_cloud import wait_for
+from tests.distinct import distinct_bytes
 from tests.minio_server import Minio, minio_server
 from tests.volume.volume_cloud import PATIENCE_S, VolumeCloud, volume_cloud
 
@@ -75,7 +76,8 @@ def back_up(operator: Operator, key: Path) -> tuple[bytes, bytes]:
     cloud, draw = operator.cloud, random.Random(0).randbytes
     operator.add_target(f"--new-key-file {key}")
     operator.volume("create", "disk", "--size", SIZE_BYTES)
-    data = draw(12 * MIB) + bytes(20 * MIB) + b"text" * ((SIZE_BYTES - 32 * MIB) // 4)
+    compressible = distinct_bytes((SIZE_BYTES - 32 * MIB) // 2).hex().encode()
+    data = draw(12 * MIB) + bytes(20 * MIB) + compressible
     operator.transfer("default", "disk", 0, data)
     operator.offsite("schedule disk far --last 2 --every 5s")
     wait_for(lambda: operator.json("schedules")[0]["rehearsed_s"], PATIENCE_S)

@@ -6,6 +6,7 @@ import pytest
 
 from atoll.failures import InvalidError
 from storage.volume.backups import CHUNK_BYTES, CONTAINER
+from tests.distinct import distinct_bytes
 from tests.volume.cinder import Attachment, Cinder, pieces
 from tests.volume.simulated_driver import SimulatedDriver
 
@@ -62,7 +63,7 @@ async def test_backups_are_restored_and_deleted_in_any_order(cloud: Cinder) -> N
 async def test_an_incremental_backup_reads_only_what_changed(
     cloud: Cinder, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    same = b"a" * CHUNK_BYTES
+    same = distinct_bytes(CHUNK_BYTES)
     alice, volume = cloud.admin, await written(cloud, same + b"monday")
     first, disk = await alice.make("backup", volume_id=volume["id"]), await cloud.disk(volume)
     disk.begins, read, offsets = same + b"friday", type(disk).read, []

@@ -12,6 +12,7 @@ import trio
 from atoll.world import real_world
 from identity.roster.folder import IdentityFolder
 from storage.volume.nbd.client import open_export
+from tests.distinct import distinct_bytes
 from tests.volume.disk_rigs import MIB, qemu_io
 from tests.volume.volume_cloud import CLIENTS, PATIENCE_S, VolumeCloud, volume_cloud
 
@@ -104,7 +105,7 @@ def inside(cloud: VolumeCloud, volume: Any, *commands: str) -> bool:
 
 
 def test_data_goes_through_backups_and_both_back_ends(real: VolumeCloud) -> None:
-    volume = real.make("volume", size=1, imageRef=real.image(b"a" * MIB))
+    volume = real.make("volume", size=1, imageRef=real.image(distinct_bytes(MIB, seed=97)))
     assert inside(real, volume, "write -P 99 500M 4k")
     real.make("backup", volume_id=volume["id"])
     assert inside(real, volume, "write -P 98 900M 4k", "discard 500M 4k")
@@ -115,12 +116,15 @@ def test_data_goes_through_backups_and_both_back_ends(real: VolumeCloud) -> None
     for host in (f"{HOST}@files", f"{HOST}@store"):
         real.do("POST", f"{path}/action", {"os-migrate_volume": {"host": host}})
         assert real.settled(path)["os-vol-host-attr:host"].startswith(host)
-        assert inside(real, volume, "read -P 97 0 1M", "read -P 0 1M 1M", "read -P 98 900M 4k")
+        assert inside(real, volume, "read -D 97 0 1M", "read -P 0 1M 1M", "read -P 98 900M 4k")
 
 
 def test_every_state_ends_whichever_process_dies(real: VolumeCloud) -> None:
     for role in ("volume", "nbd", "control"):
-        asked, pid = {"size": 1, "imageRef": real.image(b"a" * 64 * MIB)}, real.pid(role)
+        asked, pid = (
+            {"size": 1, "imageRef": real.image(distinct_bytes(64 * MIB, seed=97))},
+            real.pid(role),
+        )
         begun = [real.do("POST", "volumes", {"volume": asked}) for _ in range(3)]
         os.kill(pid, 9)
         real.wait_until_running()
@@ -130,7 +134,7 @@ def test_every_state_ends_whichever_process_dies(real: VolumeCloud) -> None:
                 assert role == "nbd", real.do("GET", "messages")
                 assert real.do("GET", f"messages?resource_uuid={volume['id']}")
             else:
-                assert inside(real, volume, "read -P 97 0 64M")
+                assert inside(real, volume, "read -D 97 0 64M")
             real.do("DELETE", path)
 
 

@@ -13,6 +13,7 @@ from atoll.cohort import SIZE_MIN, is_alone, is_leader
 from atoll.http.burst import Burst
 from atoll.http.poller import Poller
 from atoll.http.transport import SocketTransport
+from tests.distinct import distinct_bytes
 
 
 @pytest.fixture
@@ -40,7 +41,7 @@ async def test_what_the_socket_does_not_take_follows_in_order(
     ours, theirs = pair
     burst = Burst()
     transport = SocketTransport(ours, burst)
-    bodies = [bytes([65 + n]) * 30_000 for n in range(4)]
+    bodies = [distinct_bytes(30_000, seed=n) for n in range(4)]
     with theirs:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(burst.run)

@@ -31,6 +31,7 @@ from atoll.http.client import HttpClient, HttpFailedError
 from atoll.http.transport import SocketTransport
 from atoll.world import real_world
 from tests.atoll.http.http_harness import GET, Response, ResponseReader, echo, ignore_body
+from tests.distinct import distinct_bytes
 
 PUT = b"PUT /b HTTP/1.1\r\nHost: x\r\n"
 MIB = 1024 * 1024
@@ -176,7 +177,7 @@ class Transfer:
 
     def __init__(self) -> None:
         self.digest = hashlib.sha256()
-        self.body = bytes(range(256)) * (8 * MIB // 256)
+        self.body = distinct_bytes(8 * MIB)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         more = True

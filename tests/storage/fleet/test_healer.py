@@ -23,10 +23,11 @@ from storage.simulation import machine
 from storage.simulation.cluster import RECLAIM_AGE_S, Cluster, Shape, address_of
 from storage.simulation.faults import DATA, FaultInjector
 from storage.simulation.seeded import run_seeded
+from tests.distinct import distinct_bytes
 
 pytestmark = pytest.mark.slow
 NAMES = [f"o{number}" for number in range(12)]
-PAYLOAD = bytes(range(256)) * 20
+PAYLOAD = distinct_bytes(5_120)
 
 
 @pytest.fixture(autouse=True)

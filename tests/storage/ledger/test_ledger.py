@@ -31,12 +31,13 @@ from storage.model.timestamp import Timestamp
 from storage.proxy.engine import Attributes, Versioning
 from storage.replica import reads
 from storage.replica.interface import ReplicaFailedError
+from tests.distinct import distinct_bytes
 from tests.storage.memory_store import BytesBody, MemoryStore, memory_store
 from tests.storage.storage_samples import spoil
 from tests.storage.stored_payloads import flip, lose
 
 PLAIN = Attributes("text/plain", {}, {})
-SMALL, LARGE = b"few bytes", bytes(range(256)) * 300
+SMALL, LARGE = b"few bytes", distinct_bytes(76_800)
 
 
 async def put(

@@ -13,6 +13,7 @@ from storage.minio.app import MinioApp
 from storage.minio.cluster import has_quorum
 from storage.minio.errors import AdminError
 from storage.s3.iam.store import DirectoryStore, KeyLimits
+from tests.distinct import distinct_bytes
 from tests.storage.s3.iam.iam_harness import advance, iam_of, policy
 from tests.storage.s3.s3_harness import Client, s3_api
 
@@ -164,8 +165,8 @@ async def test_other_calls_name_a_command_and_a_bucket_keeps_its_keys(root):
 
 @pytest.mark.parametrize("size", [0, 16384, 16385])
 def test_a_truncated_message_is_refused(size):
-    message = encrypt(bytes(size), SECRET, Random(0))
-    assert encryption.decrypt(message, SECRET) == bytes(size)
+    message = encrypt(distinct_bytes(size), SECRET, Random(0))
+    assert encryption.decrypt(message, SECRET) == distinct_bytes(size)
     with pytest.raises(AdminError):
         encryption.decrypt(message[:-17], SECRET)
 

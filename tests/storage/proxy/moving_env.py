@@ -24,13 +24,14 @@ from storage.placement.epochs import Epochs
 from storage.proxy.engine import Attributes, Condition, Versioning
 from storage.proxy.settings import EngineSettings
 from storage.proxy.store import Store
+from tests.distinct import distinct_bytes
 from tests.storage.memory_store import BytesBody, MemoryStore, memory_store
 from tests.storage.stored_payloads import images
 
 PLAIN = Attributes("text/plain", {"color": "red"}, {"content-encoding": "identity"})
 POLICIES = ("three=3,default", "coded=ec:4+2", "two=2", "one=1")
 ACCOUNT, CONTAINER = "AUTH_a", "c"
-BIG = bytes(range(256)) * 1200
+BIG = distinct_bytes(307_200)
 
 
 async def spend_nothing(_: int) -> None:

@@ -23,6 +23,7 @@ from storage.model.object import ObjectRecord
 from storage.model.version_rows import VersionQuery, version_row_name, versions_id
 from storage.proxy.engine import Attributes, Versioning
 from storage.proxy.store import Store
+from tests.distinct import distinct_bytes
 from tests.storage.memory_store import BytesBody
 from tests.storage.proxy.distant_cluster import DistantCluster, race, run
 
@@ -314,7 +315,7 @@ def test_a_large_payload_is_brought_with_its_record(seed: int) -> None:
 
     async def work(cluster: DistantCluster, container: ContainerRecord) -> None:
         writer, reader = cluster.stores
-        payload = bytes(range(256)) * 1000
+        payload = distinct_bytes(256_000)
         await writer.put_object(container, "o", PLAIN, BytesBody(b"old" * 1000))
         late = await writer.put_object(container, "o", PLAIN, BytesBody(payload))
         name_hash = cluster.memory.hasher("a", "c", "o")

@@ -14,10 +14,11 @@ from storage.model.policies import Reads, parse_policy
 from storage.model.version_rows import VersionQuery
 from storage.proxy.engine import Attributes
 from storage.proxy.registers.reachable import for_reader
+from tests.distinct import distinct_bytes
 from tests.storage.memory_store import BytesBody, MemoryStore, memory_store
 
 PLAIN = Attributes("text/plain", {}, {})
-BIG = bytes(range(256)) * 500
+BIG = distinct_bytes(128_000)
 
 
 @asynccontextmanager

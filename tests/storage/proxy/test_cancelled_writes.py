@@ -10,10 +10,11 @@ import trio
 
 from storage.model.mutation import Mutation, Outcome, PutObject
 from storage.proxy.engine import Attributes
+from tests.distinct import distinct_bytes
 from tests.storage.memory_store import BytesBody, memory_store
 
 PLAIN = Attributes("text/plain", {}, {})
-OLD = bytes(range(256)) * 1200
+OLD = distinct_bytes(307_200)
 NEW = bytes(reversed(OLD))
 
 

@@ -15,6 +15,7 @@ from storage.proxy.engine import Attributes, Versioning
 from storage.proxy.objects.policy_migration import NameMigration
 from storage.replica import reads
 from storage.simulation.seeded import run_seeded
+from tests.distinct import distinct_bytes
 from tests.storage.memory_store import BytesBody
 from tests.storage.proxy.moving_env import PLAIN, Moving, moving
 
@@ -55,7 +56,7 @@ async def step(env: Moving, container: ContainerRecord, kind: str, how: Any, num
     store = env.store
     migration: NameMigration = store.migration
     if kind == "put":
-        body = BytesBody(bytes(number))
+        body = BytesBody(distinct_bytes(number))
         await store.put_object(container, "o", PLAIN, body, versioned=how)
         return
     if kind == "delete":
@@ -95,6 +96,8 @@ def test_a_name_arrives_as_it_was(steps: list[tuple[str, Any, int]]) -> None:
             assert list(map(essence, after)) == list(map(essence, before))
             for record in after:
                 if record.state == State.DATA:
-                    assert await env.get("o", record.version_id) == bytes(record.size_bytes)
+                    assert await env.get("o", record.version_id) == distinct_bytes(
+                        record.size_bytes
+                    )
 
     run_seeded(1, main)

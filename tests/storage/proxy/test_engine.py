@@ -18,6 +18,7 @@ from storage.model.errors import (
 from storage.model.listing import Query
 from storage.model.object import ObjectRecord
 from storage.proxy.engine import Attributes
+from tests.distinct import distinct_bytes
 from tests.storage.memory_store import BytesBody, MemoryStore, memory_store
 from tests.storage.stored_payloads import flip, stored_names
 
@@ -48,8 +49,7 @@ async def get(env: MemoryStore, name: str, start: int = 0, stop: int | None = No
 async def test_what_was_put_is_got(devices: int, replicas: int, size: int) -> None:
     async with memory_store(devices=devices, replicas=replicas) as env:
         assert await env.store.create_container("AUTH_a", "c", {})
-        data = bytes(range(256)) * (size // 256 + 1)
-        data = data[:size]
+        data = distinct_bytes(size)
         record = await put(env, "x/y", data)
         assert record.etag == hashlib.md5(data, usedforsecurity=False).hexdigest()
         assert await get(env, "x/y") == data
@@ -154,7 +154,7 @@ async def test_a_container_with_objects_stays() -> None:
 async def test_damage_is_never_served() -> None:
     async with memory_store(devices=3, replicas=3) as env:
         await env.store.create_container("AUTH_a", "c", {})
-        data = bytes(range(256)) * 1000
+        data = distinct_bytes(256_000)
         await put(env, "o", data)
         name = stored_names(env)[0]
         flip(env.devices[0].payloads, name, 70_000)

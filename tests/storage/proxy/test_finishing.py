@@ -17,11 +17,12 @@ from storage.model.timestamp import ZERO
 from storage.proxy.engine import Attributes
 from storage.replica import reads
 from storage.writer.client import CommitUnknownError
+from tests.distinct import distinct_bytes
 from tests.storage.memory_store import BytesBody, MemoryStore, memory_store
 from tests.storage.stored_payloads import flip
 
 PLAIN = Attributes("text/plain", {}, {})
-OLD = bytes(range(256)) * 1200  # in a file, as the new one
+OLD = distinct_bytes(307_200)  # in a file, as the new one
 NEW = bytes(reversed(OLD))
 SMALL = b"in the index"
 

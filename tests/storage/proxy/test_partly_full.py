@@ -12,6 +12,7 @@ from storage.model.version_rows import VersionQuery
 from storage.proxy.engine import Attributes, Versioning
 from storage.proxy.registers.agreement import Agreement
 from storage.replica import reads
+from tests.distinct import distinct_bytes
 from tests.storage.memory_store import BytesBody, memory_store
 
 PLAIN = Attributes("text/plain", {}, {})
@@ -139,8 +140,8 @@ async def test_a_handoff_replaces_a_full_device_if_every_fragment_is_needed(size
         bucket = Bucket(memory, await memory.store.container("a", "c"))
         bucket.fill(1)
         bucket.voters[0].replica._reserve_bytes = 2**62
-        await bucket.put(bytes(size_bytes))
-        assert (await bucket.state())[1] == bytes(size_bytes)
+        await bucket.put(distinct_bytes(size_bytes))
+        assert (await bucket.state())[1] == distinct_bytes(size_bytes)
 
 
 async def test_a_write_that_may_use_the_reserve_stays_on_its_devices_if_all_are_full():

@@ -34,11 +34,12 @@ from storage.replica.interface import ReplicaFailedError
 from storage.replica.local import LocalReplica
 from storage.replicator.replicator import ReplicationReport, Replicator
 from storage.replicator.row_repair import RowRepair
+from tests.distinct import distinct_bytes
 from tests.storage.memory_store import BytesBody, MemoryStore, memory_store
 from tests.storage.storage_samples import Samples
 
 SETTLE_S = 30.0
-LARGE = bytes(range(256)) * 1200  # in a file
+LARGE = distinct_bytes(307_200)  # in a file
 SMALL = b"few bytes"
 
 

@@ -27,6 +27,7 @@ from storage.rpc.message import CALL, PING, RESULT
 from storage.rpc.peer import Peer
 from storage.rpc.server import CALLER_PATIENCE
 from storage.rpc.session import Session
+from tests.distinct import distinct_bytes
 from tests.storage.rpc.rpc_pair import ADDRESS, SETTINGS, handlers, identity, pair, short
 
 Clock = trio.testing.MockClock
@@ -42,9 +43,10 @@ def world() -> World:
 async def test_values_and_data_come_back(world: World, autojump_clock: Clock, method: str) -> None:
     async with pair(world) as made:
         for size in (0, 10, 20_000, 300_000, 2_000_000):
-            reply = await made.peer.call(method, (b"x", "y", 3, {"a": (1, None)}), 5.0, bytes(size))
+            data = distinct_bytes(size, seed=size)
+            reply = await made.peer.call(method, (b"x", "y", 3, {"a": (1, None)}), 5.0, data)
             assert reply.value == (b"x", "y", 3, {"a": (1, None)})
-            assert bytes(reply.data) == bytes(size)
+            assert bytes(reply.data) == data
 
 
 async def test_many_at_once_each_get_their_own(world: World, autojump_clock: Clock) -> None:

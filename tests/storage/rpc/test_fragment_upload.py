@@ -13,11 +13,12 @@ from storage.model.fragments import FRAGMENT_VERSION, Fragment
 from storage.replica import reads
 from storage.replica.interface import ReplicaFailedError, UploadMode
 from storage.rpc.service import ReplicaService
+from tests.distinct import distinct_bytes
 from tests.storage.rpc.replica_pair import DEADLINE_S, replica_pair
 from tests.storage.rpc.rpc_pair import SETTINGS
 from tests.storage.storage_samples import Samples, at
 
-ARCHIVE = bytes(range(250)) * 400
+ARCHIVE = distinct_bytes(100_000)
 FRAGMENT = Fragment(FRAGMENT_VERSION, 0, Samples.name_hash("o"), at(5), 2, 2, 1, 2**19, 200_000)
 
 

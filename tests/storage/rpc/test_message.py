@@ -22,6 +22,7 @@ from storage.rpc.message import (
     MessageDecoder,
     encode,
 )
+from tests.distinct import distinct_bytes
 
 LIMIT = 1 << 20
 PROPERTY = settings(max_examples=150, deadline=None, derandomize=True)
@@ -68,7 +69,11 @@ def test_byte_by_byte() -> None:
 
 
 def test_a_large_one_in_pieces_between_small_ones() -> None:
-    sent = [Message(PING, 0), Message(CALL, 1, "x", bytes(300_000)), Message(CALL, 2, "y")] * 2
+    sent = [
+        Message(PING, 0),
+        Message(CALL, 1, "x", distinct_bytes(300_000)),
+        Message(CALL, 2, "y"),
+    ] * 2
     whole = b"".join(encoded(one) for one in sent)
     for size in (1000, 65_536, 300_000):
         decoder, found = MessageDecoder(LIMIT), []
@@ -102,7 +107,9 @@ def test_a_flipped_bit_never_comes_through(sent: Message, where: float, bit: int
 
 def test_large_frames_are_received_in_aligned_buffers_of_their_own() -> None:
     decoder, messages = MessageDecoder(LIMIT), []
-    sent = [Message(CALL, number, "x", bytes([number]) * 2 * LARGE_BYTES_MIN) for number in (1, 2)]
+    sent = [
+        Message(CALL, number, "x", distinct_bytes(2 * LARGE_BYTES_MIN, number)) for number in (1, 2)
+    ]
     for whole in map(encoded, sent):
         assert decoder.feed(whole[:100]) == []
         for part in (whole[100:-1], whole[-1:]):

@@ -27,6 +27,7 @@ from storage.rpc.hello import handshake_key
 from storage.rpc.message import CALL, PING, encode
 from storage.rpc.server import RpcServer
 from storage.rpc.wire import Wire
+from tests.distinct import distinct_bytes
 from tests.storage.rpc.rpc_pair import identity, pair, short
 
 Files = tuple[Path, Path, Path]
@@ -58,8 +59,8 @@ async def test_tcp() -> None:
     async with pair(real_world(), address=free_address()) as made:
         with trio.fail_after(10):
             for size in (0, 100, 3_000_000):
-                reply = await made.peer.call("echo_later", (size,), 5.0, bytes(size))
-                assert (reply.value, len(reply.data)) == ((size,), size)
+                reply = await made.peer.call("echo_later", (size,), 5.0, distinct_bytes(size))
+                assert (reply.value, bytes(reply.data)) == ((size,), distinct_bytes(size))
 
 
 async def test_the_kernel_may_queue_large_frames() -> None:
@@ -144,8 +145,8 @@ async def test_tls(issue, authority, world) -> None:  # type: ignore[no-untyped-
     async with pair(world, address=free_address(), tls=contexts) as made:
         with trio.fail_after(10):
             for size in (0, 100, 3_000_000):
-                reply = await made.peer.call("echo", (size,), 5.0, bytes(size))
-                assert (reply.value, len(reply.data)) == ((size,), size)
+                reply = await made.peer.call("echo", (size,), 5.0, distinct_bytes(size))
+                assert (reply.value, bytes(reply.data)) == ((size,), distinct_bytes(size))
 
 
 @pytest.mark.parametrize("is_damaged", [False, True])

@@ -33,6 +33,7 @@ from storage.rpc.served_payloads import UNFINISHED_S_MAX, UNUSED_S_MAX
 from storage.rpc.service import Export, ReplicaService
 from storage.rpc.wire import Wire
 from storage.writer.client import CommitUnknownError, DeviceUnavailableError
+from tests.distinct import distinct_bytes
 from tests.storage.rpc.replica_pair import DEADLINE_S, DEVICE_ID, Seen, replica_pair, sockets
 from tests.storage.rpc.rpc_pair import identity, short
 from tests.storage.storage_samples import Samples, at
@@ -46,7 +47,7 @@ def four_blocks(payload: bytes, first: int) -> bytes:
 
 
 async def store(seen: Seen, blocks: int) -> tuple[ObjectRecord, bytes]:
-    payload = b"".join(bytes([at % 251]) * BLOCK_SIZE_BYTES for at in range(blocks))
+    payload = distinct_bytes(blocks * BLOCK_SIZE_BYTES)
     record = seen.made.record("o", payload, Where.FILE)
     upload = await seen.local.create_payload(record.write_id)
     await upload.write(payload)

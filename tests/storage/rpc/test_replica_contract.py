@@ -31,6 +31,7 @@ from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
 from storage.replicator.subranges import sum_subranges
 from storage.writer.client import DeviceUnavailableError
+from tests.distinct import distinct_bytes
 from tests.storage.rpc.replica_pair import DEADLINE_S, Seen, replica_pair, sockets
 from tests.storage.storage_samples import (
     ACCOUNT_HASH,
@@ -43,7 +44,6 @@ from tests.storage.storage_samples import (
 
 KINDS = ["local", "remote", "remote, over a socket"]
 ALL_RANGES = b"\xff" * RANGES_SIZE_BYTES
-BYTES = bytes(range(256)) * 256  # one block
 
 
 @asynccontextmanager
@@ -245,7 +245,7 @@ async def test_events_and_due(kind: str, tmp_path: Path) -> None:
 @pytest.mark.parametrize("size", [1, 65_536, 65_537, 300_000, 3_000_001])
 async def test_files_are_written_and_read(kind: str, size: int, tmp_path: Path) -> None:
     async with opened(kind, tmp_path) as (replica, seen):
-        payload = (BYTES * (size // len(BYTES) + 1))[:size]
+        payload = distinct_bytes(size)
         record = await store_file(replica, seen, "o", payload)
         assert await read_all(replica, record) == payload
         assert await read_all(replica, record, buffer_blocks=1) == payload
@@ -269,7 +269,7 @@ async def test_blocks_are_read_in_any_order(kind: str, tmp_path: Path) -> None:
 @pytest.mark.parametrize("kind", KINDS)
 async def test_a_file_that_is_gone_or_damaged(kind: str, tmp_path: Path) -> None:
     async with opened(kind, tmp_path) as (replica, seen):
-        record = await store_file(replica, seen, "o", BYTES * 8)
+        record = await store_file(replica, seen, "o", distinct_bytes(8 * BLOCK_SIZE_BYTES))
         folder = seen.device.payloads
         file = folder.disk.files[folder.path(record.write_id)]  # type: ignore[attr-defined]
         file.written[5 * BLOCK_SIZE_BYTES] ^= 1
@@ -292,15 +292,15 @@ async def test_a_file_that_is_gone_or_damaged(kind: str, tmp_path: Path) -> None
 @pytest.mark.parametrize("kind", KINDS)
 async def test_fragments(kind: str, tmp_path: Path) -> None:
     async with opened(kind, tmp_path) as (replica, seen):
-        write_id, archive = at(5), BYTES * 3
+        write_id, archive = at(5), distinct_bytes(3 * BLOCK_SIZE_BYTES)
         upload = await replica.create_payload(file_name(write_id, 1))
         await upload.write(archive)
         location, identity = await upload.publish({})
         upload.abandon()
         name_hash = seen.made.name_hash("o")
         fragment = Fragment(
-            FRAGMENT_VERSION, 0, name_hash, write_id, 1, 2, 1, len(BYTES), 6 * len(BYTES),
-            location.seal, identity,
+            FRAGMENT_VERSION, 0, name_hash, write_id, 1, 2, 1, BLOCK_SIZE_BYTES,
+            6 * BLOCK_SIZE_BYTES, location.seal, identity,
         )  # fmt: skip
         assert fragment.layout.archive_bytes == len(archive)
         await seen.put(PutFragment(fragment), at=replica)

@@ -17,10 +17,11 @@ from storage.proxy.engine import Attributes, BytesBody, Engine
 from storage.proxy.settings import EngineSettings
 from storage.services.account import StoredAccount
 from storage.services.opening import open_store
+from tests.distinct import distinct_bytes
 from tests.storage.memory_store import memory_store
 
 SIZE_BYTES_MAX = 4 * 2**20
-IMAGE = bytes(range(256)) * 4096 * 3  # several blocks, in a file
+IMAGE = distinct_bytes(3 * 2**20)  # several blocks, in a file
 
 
 async def pieces(data: bytes, size: int = 100_000) -> AsyncIterator[bytes]:

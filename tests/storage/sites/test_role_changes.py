@@ -18,6 +18,7 @@ from storage.s3.encryption.keyring import Keyring
 from storage.s3.encryption.node_keys import install_keys
 from storage.s3.iam.store import DirectoryStore
 from storage.sites import exports, uploads
+from tests.distinct import distinct_bytes
 from tests.storage.proxy.moving_env import move_bucket
 from tests.storage.s3.s3_harness import ApiError
 from tests.storage.sites import test_standby
@@ -227,7 +228,7 @@ async def test_each_site_encrypts_and_rotates_by_itself(sites, monkeypatch, auto
         return await read(*arguments)
 
     monkeypatch.setattr(exports.Exports, "read", rotate_and_read)
-    await a.put("large", bytes(200_000), ServerSideEncryption="AES256")
+    await a.put("large", distinct_bytes(200_000), ServerSideEncryption="AES256")
     await b.follow(a)
     await a.put("plain")
     await a.upload("parts", [bytes(1000), b"end"])

@@ -12,6 +12,7 @@ import trio
 
 from storage.swift import slow_answer
 from storage.swift.settings import SwiftSettings
+from tests.distinct import distinct_bytes
 from tests.storage.swift.swift_harness import Client, Swift, swift_api
 
 
@@ -55,7 +56,9 @@ async def delete(client: Client, *names: str, method: str = "POST") -> dict[str,
 
 @pytest.mark.parametrize("kind", ["tar", "tar.gz", "tar.bz2", ".TAR"])
 async def test_an_archive_becomes_objects(tester: Client, kind: str) -> None:
-    data = archive(("c/a", b"1"), ("./d/é", b"22"), ("/c/b/c", b"3" * 100_000), ("base", b"x"))
+    data = archive(
+        ("c/a", b"1"), ("./d/é", b"22"), ("/c/b/c", distinct_bytes(100_000)), ("base", b"x")
+    )
     packed = {"tar.gz": gzip.compress(data), "tar.bz2": bz2.compress(data)}.get(kind, data)
     assert await extract(tester, packed, kind=kind) == {
         "Response Status": "201 Created",
@@ -67,7 +70,7 @@ async def test_an_archive_becomes_objects(tester: Client, kind: str) -> None:
     assert (await tester("GET")).lines == ["c", "d"]
     assert (await tester("GET", "c", "a")).body == b"1"
     assert (await tester("GET", "d", "é")).body == b"22"
-    assert (await tester("GET", "c", "b/c")).body == b"3" * 100_000
+    assert (await tester("GET", "c", "b/c")).body == distinct_bytes(100_000)
 
 
 @pytest.mark.parametrize("size_bytes", [65_535, 65_536, 65_537, 200_000, 3_000_000])

@@ -5,9 +5,10 @@ import hashlib
 import pytest
 
 from storage.swift.settings import SwiftSettings
+from tests.distinct import distinct_bytes
 from tests.storage.swift.swift_harness import Client, Swift, swift_api
 
-DATA = bytes(range(256)) * 40
+DATA = distinct_bytes(10_240)
 SMALL = b"hello world"
 
 

@@ -20,9 +20,10 @@ from storage.model.errors import (
 from storage.proxy.store import Store
 from storage.swift.app import SwiftApp
 from storage.swift.settings import SwiftSettings
+from tests.distinct import distinct_bytes
 from tests.storage.swift.swift_harness import Answer, Client, Swift
 
-DATA = bytes(range(256)) * 2048
+DATA = distinct_bytes(524_288)
 
 
 class FaultyStore:

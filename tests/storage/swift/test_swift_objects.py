@@ -5,9 +5,10 @@ from email.parser import BytesParser
 
 import pytest
 
+from tests.distinct import distinct_bytes
 from tests.storage.swift.swift_harness import Client, Swift
 
-DATA = bytes(range(256)) * 40  # more than is kept in the index
+DATA = distinct_bytes(10_240)  # more than is kept in the index
 SMALL = b"hello world"
 
 
@@ -45,7 +46,7 @@ async def test_small_object_leaves_in_one_piece(c: Client) -> None:
 
 
 async def test_large_object_whose_last_piece_is_one_byte(c: Client) -> None:
-    data = bytes(256) * 1024 + b"x"
+    data = distinct_bytes(256 * 1024 + 1)
     await c("PUT", "c", "o", body=data)
     assert (await c("GET", "c", "o")).body == data
 

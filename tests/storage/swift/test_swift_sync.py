@@ -18,6 +18,7 @@ from storage.swift.sync import notes
 from storage.swift.sync.existing import send_existing
 from storage.swift.sync.realms import Realms, RealmsFileError, sign
 from storage.swift.sync.sending import Synchronizer
+from tests.distinct import distinct_bytes
 from tests.storage.swift.swift_harness import Client, Swift, swift_api
 from tests.storage.swift.swift_oracle import ContainerSyncRealms
 from tests.storage.wrong_clocks import DAY_S, add_peer, jump
@@ -136,12 +137,12 @@ async def test_what_happens_in_one_happens_in_the_other(
 ) -> None:
     one, two = pair.one, pair.two
     await one("PUT", "c", "a é%", body=b"1", content_type="text/a", x_object_meta_color="é")
-    await two("PUT", "d", "b", body=b"x" * 100_000)
+    await two("PUT", "d", "b", body=distinct_bytes(100_000))
     await pair.settle()
     copy = await two("GET", "d", "a é%")
     assert (copy.body, copy["content-type"], copy["x-object-meta-color"]) == (b"1", "text/a", "é")
     assert copy["x-timestamp"] == (await one("HEAD", "c", "a é%"))["x-timestamp"]
-    assert (await one("GET", "c", "b")).body == b"x" * 100_000
+    assert (await one("GET", "c", "b")).body == distinct_bytes(100_000)
     rows = [
         (await one("GET", "c", query="format=json")).body,
         (await two("GET", "d", query="format=json")).body,

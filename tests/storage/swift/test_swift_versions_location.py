@@ -10,6 +10,7 @@ import trio
 from storage.model.master_keys import CONTENT_KEY
 from storage.proxy.engine import Attributes, BytesBody
 from storage.swift.versions.location import FLAGS, VERSIONS
+from tests.distinct import distinct_bytes
 from tests.storage.swift.swift_harness import Client, Swift, swift_api
 
 MARKER = "application/x-deleted;swift_versions_deleted=1"
@@ -262,7 +263,10 @@ async def test_info_tells_of_them(swift: Swift) -> None:
 )
 async def test_deletions_work_on_full_devices(flag, size_bytes, policy, devices, full):
     async with swift_api(devices=devices, replicas=devices, policies=[policy]) as api:
-        tester, versions = api.clients["test:tester"], [b"1" * size_bytes, b"2" * size_bytes]
+        tester, versions = (
+            api.clients["test:tester"],
+            [distinct_bytes(size_bytes, n) for n in (1, 2)],
+        )
         await keep(tester, flag)
         await put(tester, *versions)
         writers = [device.writer for device in api.memory.devices.values()][:full]

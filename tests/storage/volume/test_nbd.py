@@ -14,6 +14,7 @@ from atoll.world import Stream
 from native.volume import BLOCK_BYTES
 from storage.volume.nbd.server import serve
 from storage.volume.nbd.wire import Answer, Command, Errno, Flag, Option
+from tests.distinct import distinct_bytes
 from tests.storage.volume.volume_rig import SIZE_BYTES, A, Node, block, nodes
 
 OPTION_MAGIC = 0x49484156454F5054
@@ -155,7 +156,7 @@ async def test_reads_and_writes_of_any_size() -> None:
             (SIZE_BYTES - 7, 7),
             (8192, 4096),
         ):
-            expected[offset : offset + size_bytes] = data = bytes([offset % 251 + 1]) * size_bytes
+            expected[offset : offset + size_bytes] = data = distinct_bytes(size_bytes, offset)
             assert await client.do(Command.WRITE, offset, data=data, flags=Flag.FUA) == 0
         expected[4000:13000] = bytes(9000)
         assert await client.do(Command.WRITE_ZEROES, 4000, 9000) == 0

@@ -19,7 +19,7 @@ from storage.volume.errors import DamagedError, MissingError, VolumeError
 from storage.volume.model import Origin, Usage
 from storage.volume.segments.base import ROOT, leaf_place, upper_page
 from tests.storage.memory_store import memory_store
-from tests.storage.volume.volume_rig import SIZE_BYTES, B, C, Node, block, nodes
+from tests.storage.volume.volume_rig import SIZE_BYTES, B, C, Node, addressed, block, nodes
 
 MIB = 2**20
 ORIGIN = Origin("image", "data", "raw")
@@ -70,7 +70,7 @@ async def test_no_other_image_is_served(autojump_clock: MockClock) -> None:
 
 async def test_room_returns_while_there_is_none_for_the_image(autojump_clock: MockClock) -> None:
     async with nodes(segments=14) as (node,):
-        node.fleet.images["raw"] = bytes(block(1, 300))
+        node.fleet.images["raw"] = bytes(addressed(1, 0, 300))
         await node.volumes.create(B, 2 * MIB, ORIGIN)
         for number in range(2, 8):
             await node.write(B, 0, number, 40)

@@ -23,7 +23,7 @@ from storage.volume.segments.copies import DeviceRoom, working_bytes
 from storage.volume.segments.layout import ClosedHead, number_of, object_name
 from storage.volume.segments.reading import Reader
 from storage.volume.segments.walking import find_leaves, walk
-from tests.storage.volume.volume_rig import BLOCKS, SIZE_BYTES, A, B, block, nodes
+from tests.storage.volume.volume_rig import BLOCKS, SIZE_BYTES, A, B, addressed, block, nodes
 
 WIDE = replace(LAYOUT, blocks=256, short_blocks=32, log_segments=32)
 
@@ -231,7 +231,9 @@ async def test_no_write_waits_long_on_a_disk_that_is_80_percent_full(
             for step in range((1 + passes) * len(expected)):
                 index = step if step < len(expected) else rng.randrange(len(expected))
                 expected[index] = step + 1
-                await export.write([(index * run * BLOCK_BYTES, block(step + 1, run))])
+                await export.write(
+                    [(index * run * BLOCK_BYTES, addressed(step + 1, index * run, run))]
+                )
                 times.append(trio.current_time())
                 await trio.sleep(0.001)
         assert max(after - before for before, after in pairwise(times[len(expected) :])) < 1

@@ -137,7 +137,7 @@ async def test_a_damaged_block_of_the_last_flush_is_the_only_error(
         await node.write(A, 0, 7, count)
         await trio.sleep(pause_s)
         for content in node.machine.disk.files.values():
-            if (at := content.written.find(block(7))) >= 0:
+            if (at := content.written.find(block(7)[:64])) >= 0:
                 content.written[at + BLOCK_BYTES] = 0
         await remount(node, cuts_power=cuts_power)
         found = [await read_block(node, address) for address in range(count)]

@@ -31,7 +31,7 @@ from storage.volume.segments import ordering
 from storage.volume.segments.copies import capacity_bytes
 from storage.volume.segments.reading import Reader
 from storage.volume.volumes import SIZE_BYTES_MAX
-from tests.storage.volume.volume_rig import BLOCKS, SIZE_BYTES, A, B, C, block, nodes
+from tests.storage.volume.volume_rig import BLOCKS, SIZE_BYTES, A, B, C, addressed, block, nodes
 
 
 async def test_snapshots_clones_and_reverts_are_what_they_were(autojump_clock: MockClock) -> None:
@@ -306,7 +306,9 @@ async def test_a_recycled_file_tells_nothing_of_its_former_volume(
         former = bytes(files[node.files()[0]].written[rest:])
         await node.close_all()
         await node.volumes.create(B, SIZE_BYTES)
-        await node.write(B, 0, 1)
+        async with node.process.exports.open(await node.attach(B)) as export:
+            await export.write([(0, addressed(1, 0, 1))])  # the same as in `former`
+            await export.flush()
         files[node.files()[0]].written[rest:] = former  # as if clearing it had been lost
         await node.restart()
         assert await node.read(B) == [1]

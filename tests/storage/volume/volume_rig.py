@@ -20,6 +20,7 @@ from storage.volume.volumes import Volumes
 BLOCKS = 64
 SIZE_BYTES = BLOCKS * BLOCK_BYTES
 A, B, C = "default/a", "default/b", "default/c"
+STAMP = b"at:"
 
 
 class Node:
@@ -59,7 +60,8 @@ class Node:
         """Write blocks to an export, or to a volume that is attached for it; 0 trims them."""
         async with self.process.exports.open(await self._export(name)) as export:
             if number:
-                await export.write([(address * BLOCK_BYTES, block(number, count))])
+                data = block(number) if count == 1 else addressed(number, address, count)
+                await export.write([(address * BLOCK_BYTES, data)])
             else:
                 await export.clear(address * BLOCK_BYTES, count * BLOCK_BYTES)
             if flushes:
@@ -70,6 +72,9 @@ class Node:
         async with self.process.exports.open(await self._export(name)) as export:
             data = bytes(await export.read(0, export.size_bytes)).rstrip(b"\0")
         starts = range(0, len(data), BLOCK_BYTES)
+        for address, start in enumerate(starts):
+            tail = data[start + BLOCK_BYTES - 8 : start + BLOCK_BYTES]
+            assert not tail.startswith(STAMP) or tail == stamp(address), f"misplaced: {address}"
         return [int.from_bytes(data[start : start + 8], "little") for start in starts]
 
     async def restart(self, *, cuts_power: bool = False) -> None:
@@ -104,6 +109,16 @@ async def nodes(
         await process.volumes.create(A, SIZE_BYTES)
         yield [Node(one) for one in fleet.machines]
         nursery.cancel_scope.cancel()
+
+
+def stamp(address: int) -> bytes:
+    return STAMP + address.to_bytes(4) + b"."
+
+
+def addressed(number: int, address: int, count: int) -> memoryview:
+    """Return blocks that hold a number, and end with their addresses, which `Node.read` checks."""
+    head = bytes(block(number)[:-8])
+    return memoryview(b"".join(head + stamp(address + index) for index in range(count)))
 
 
 def block(number: int, count: int = 1) -> memoryview:

@@ -47,12 +47,12 @@ def objects(s3: fs.S3FileSystem, bucket: str) -> None:
 
 
 def multipart_upload(s3: fs.S3FileSystem, bucket: str) -> None:
-    piece = bytes(range(256)) * 4096
+    pieces = [os.urandom(2**20) for _ in range(21)]
     with s3.open_output_stream(f"{bucket}/large") as stream:
-        for _ in range(21):
+        for piece in pieces:
             stream.write(piece)
     with s3.open_input_stream(f"{bucket}/large") as stream:
-        assert stream.read() == piece * 21
+        assert stream.read() == b"".join(pieces)
 
 
 def parquet(s3: fs.S3FileSystem, bucket: str) -> None:

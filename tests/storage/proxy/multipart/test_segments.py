@@ -17,6 +17,7 @@ from storage.model.object import ObjectRecord
 from storage.proxy.manifest import Manifest, Segment
 from storage.proxy.payloads.reading import FilePayload
 from storage.proxy.segments import NESTING_MAX, CompositePayload
+from tests.distinct import distinct_bytes
 from tests.storage.memory_store import BytesBody
 from tests.storage.proxy.multipart.multipart_env import PART, Env, multipart_env
 from tests.storage.stored_payloads import flip
@@ -84,14 +85,15 @@ def test_any_range_is_that_of_the_concatenation(sizes: list[int], rng: random.Ra
 
 
 async def test_a_range_opens_only_the_segments_it_needs(env: Env) -> None:
-    records = [await put(env, f"s{n}", bytes([n]) * 2000) for n in range(5)]
+    data = distinct_bytes(10_000)
+    records = [await put(env, f"s{n}", data[2000 * n :][:2000]) for n in range(5)]
     await compose(env, "k", [segment_of(n, one) for n, one in enumerate(records, 1)])
     numbers = opened_segments(env)
-    assert await env.get("k", 2500, 6001) == bytes([1]) * 1500 + bytes([2]) * 2000 + bytes([3])
+    assert await env.get("k", 2500, 6001) == data[2500:6001]
     assert numbers == [2, 3, 4]
     numbers.clear()
     assert await env.get("k", 4000, 4000) == b""
-    assert await env.get("k", 3999, 4000) == bytes([1])
+    assert await env.get("k", 3999, 4000) == data[3999:4000]
     assert numbers == [2]
 
 

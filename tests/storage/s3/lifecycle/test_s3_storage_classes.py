@@ -14,6 +14,7 @@ from storage.model.quotas import ACCOUNT_BYTES, CONTAINER_BYTES, OF_POLICY
 from storage.placement.epochs import Epochs
 from storage.reaper.due import settle_due
 from storage.s3.lifecycle.transitions import TransitionReport, TransitionWorker
+from tests.distinct import distinct_bytes
 from tests.storage.proxy.moving_env import Moving
 from tests.storage.s3.bucket_steps import BUCKET, make_bucket, refused
 from tests.storage.s3.lifecycle.lifecycle_steps import pass_days, rule, set_rules
@@ -22,7 +23,7 @@ from tests.storage.s3.s3_harness import s3_api
 ACCOUNT = "AUTH_test"
 POLICIES = ("hot=3", "warm=2,class=STANDARD_IA", "cold=ec:2+1,class=GLACIER")
 HOT, WARM, COLD = range(3)
-DATA = bytes(range(256)) * 12
+DATA = distinct_bytes(3072)
 ANY_SIZE = {"ObjectSizeGreaterThan": 0}
 SECRET = b"k" * 32
 CUSTOMER_KEY = {

@@ -10,11 +10,12 @@ import trio
 from native import crc64nvme
 from storage.proxy.multipart.checksums import ChecksumAlgorithm
 from storage.s3.objects import keep_alive
+from tests.distinct import distinct_bytes
 from tests.storage.s3.objects.s3_objects import body_of, md5_hex
 from tests.storage.s3.s3_harness import HOST, S3, ApiError, Client
 
 BUCKET = "bucket"
-DATA = bytes(range(256)) * 1200
+DATA = distinct_bytes(307_200)
 GIVEN: dict[str, Any] = {
     "ContentType": "audio/ogg",
     "CacheControl": "no-store",

@@ -7,10 +7,12 @@ from typing import Any
 import pytest
 
 from native import crc32, crc64nvme
+from tests.distinct import distinct_bytes
 from tests.storage.s3.objects.s3_objects import md5_hex
 from tests.storage.s3.s3_harness import PART_SIZE_BYTES_MIN, ApiError, Client
 
 BIG = PART_SIZE_BYTES_MIN
+PART_A, PART_B = distinct_bytes(BIG, seed="a"), distinct_bytes(BIG, seed="b")
 
 
 @pytest.fixture
@@ -50,7 +52,7 @@ async def test_parts_become_an_object(tester: Client, bucket: str) -> None:
     upload = await create(
         tester, ContentType="text/plain", Metadata={"foo": "bar"}, CacheControl="no-store"
     )
-    bodies = [bytes([65 + number]) * (BIG + number) for number in range(3)]
+    bodies = [distinct_bytes(BIG + number, seed=number) for number in range(3)]
     parts = await send(tester, upload, *bodies)
     done = await complete(tester, upload, parts)
     etag = md5_hex(b"".join(bytes.fromhex(md5_hex(one)) for one in bodies)) + "-3"
@@ -88,23 +90,23 @@ async def test_a_completion_can_be_repeated(tester: Client, bucket: str) -> None
 
 async def test_a_part_is_replaced(tester: Client, bucket: str) -> None:
     upload = await create(tester)
-    await send(tester, upload, b"a" * BIG)
-    parts = await send(tester, upload, b"b" * BIG, b"c")
+    await send(tester, upload, PART_A)
+    parts = await send(tester, upload, PART_B, b"c")
     await complete(tester, upload, parts)
-    assert await body_of(tester) == b"b" * BIG + b"c"
+    assert await body_of(tester) == PART_B + b"c"
 
 
 async def test_parts_may_be_left_out(tester: Client, bucket: str) -> None:
     upload = await create(tester)
-    parts = await send(tester, upload, b"a" * BIG, b"b" * BIG, b"c")
+    parts = await send(tester, upload, PART_A, PART_B, b"c")
     await complete(tester, upload, [parts[0], parts[2]])
-    assert await body_of(tester) == b"a" * BIG + b"c"
+    assert await body_of(tester) == PART_A + b"c"
 
 
 async def test_parts_are_read_by_place(tester: Client, bucket: str) -> None:
     """Whatever numbers they were uploaded under: readers count from 1 to PartsCount."""
     upload = await create(tester, ChecksumAlgorithm="SHA256")
-    bodies = [b"a" * BIG, b"b" * BIG, b"c"]
+    bodies = [PART_A, PART_B, b"c"]
     parts = []
     for number, body in zip((2, 5, 9), bodies, strict=True):
         checksum = b64encode(sha256(body).digest()).decode()
@@ -182,7 +184,7 @@ async def test_a_part_with_another_checksum_than_planned(tester: Client, bucket:
 
 async def test_a_wrong_checksum_of_the_object(tester: Client, bucket: str) -> None:
     upload = await create(tester, ChecksumAlgorithm="CRC32", ChecksumType="FULL_OBJECT")
-    parts = await send(tester, upload, b"a" * BIG, b"b")
+    parts = await send(tester, upload, PART_A, b"b")
     for wrong, code in (
         ({"ChecksumCRC32": b64encode(bytes(4)).decode()}, "BadDigest"),
         ({"ChecksumCRC32": "bad"}, "InvalidRequest"),
@@ -193,7 +195,7 @@ async def test_a_wrong_checksum_of_the_object(tester: Client, bucket: str) -> No
         with pytest.raises(ApiError) as refused:
             await complete(tester, upload, parts, **wrong)
         assert refused.value.code == code
-    right = b64encode(crc32(b"a" * BIG + b"b").to_bytes(4)).decode()
+    right = b64encode(crc32(PART_A + b"b").to_bytes(4)).decode()
     done = await complete(
         tester,
         upload,
@@ -221,7 +223,7 @@ async def test_completions_that_are_refused(
     tester: Client, bucket: str, parts: list[dict[str, Any]], code: str
 ) -> None:
     upload = await create(tester)
-    sent = await send(tester, upload, b"a" * BIG, b"b" * (BIG - 1), b"c")
+    sent = await send(tester, upload, PART_A, b"b" * (BIG - 1), b"c")
     etags = {part["PartNumber"]: part["ETag"] for part in sent}
     named = [{"ETag": etags.get(part["PartNumber"], '"0"'), **part} for part in parts]
     with pytest.raises(ApiError) as refused:
@@ -335,7 +337,7 @@ async def test_completion_on_a_condition(tester: Client, bucket: str) -> None:
 
 async def test_a_part_is_copied(tester: Client, bucket: str) -> None:
     await tester.call("CreateBucket", Bucket="other")
-    data = bytes(range(256)) * 8
+    data = distinct_bytes(2_048)
     await tester.call("PutObject", Bucket="other", Key="a b+?", Body=data)
     source = {"Bucket": "other", "Key": "a b+?"}
     upload = await create(tester)
@@ -379,10 +381,10 @@ async def test_ranges_of_copied_parts_that_are_refused(
 
 async def test_a_composite_is_copied(tester: Client, bucket: str) -> None:
     upload = await create(tester, Metadata={"foo": "bar"})
-    parts = await send(tester, upload, b"a" * BIG, b"b")
+    parts = await send(tester, upload, PART_A, b"b")
     await complete(tester, upload, parts)
     copied = await tester.call("CopyObject", Bucket=bucket, Key="copy", CopySource=f"{bucket}/key")
-    whole = b"a" * BIG + b"b"
+    whole = PART_A + b"b"
     assert copied["CopyObjectResult"]["ETag"] == f'"{md5_hex(whole)}"'
     got = await tester.call("GetObject", Bucket=bucket, Key="copy")
     assert got["Body"].read() == whole

@@ -7,12 +7,13 @@ import pytest
 
 from native import crc64nvme
 from storage.proxy.engine import Attributes
+from tests.distinct import distinct_bytes
 from tests.storage.memory_store import BytesBody
 from tests.storage.s3.objects.s3_objects import ACCOUNT, body_of, md5_hex
 from tests.storage.s3.s3_harness import S3, ApiError, Client
 
 BUCKET = "bucket"
-DATA = bytes(range(256)) * 1200  # more than is kept in the index
+DATA = distinct_bytes(307_200)  # more than is kept in the index
 
 
 @pytest.fixture

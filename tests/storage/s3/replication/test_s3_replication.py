@@ -12,6 +12,7 @@ from trio.testing import MockClock
 from storage.proxy.payloads.sealed import NoKeys
 from storage.s3.events.task import ErrandRefusedError
 from storage.s3.settings import check_remotes
+from tests.distinct import distinct_bytes
 from tests.storage.s3.replication.replication_steps import (
     AWAY,
     BACK,
@@ -35,7 +36,7 @@ async def test_an_object_is_sent_with_all_that_it_carries(
     s3: S3, tester: Client, autojump_clock: MockClock
 ) -> None:
     await replicate(tester, rule())
-    body = bytes(range(256)) * 700
+    body = distinct_bytes(179_200)
     made = await tester.call(
         "PutObject",
         Bucket="photos",
@@ -163,7 +164,7 @@ async def test_what_the_store_encrypted_is_encrypted_there(
     s3: S3, tester: Client, mode: str, autojump_clock: MockClock
 ) -> None:
     await replicate(tester, rule())
-    body = bytes(range(256)) * 700
+    body = distinct_bytes(179_200)
     where = {"Bucket": "photos", "Key": "a", "ServerSideEncryption": mode}
     await tester.call("PutObject", **where, Body=body)
     await settle(s3)

@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 from trio.testing import MockClock
 
 from storage.s3.replication.parts import PartLimits, Span, plan_parts
+from tests.distinct import distinct_bytes
 from tests.storage.s3.replication.replication_steps import (
     SLOW,
     Manners,
@@ -55,7 +56,7 @@ async def upload(client: Client, **more: str) -> tuple[str, bytes]:
     """Upload an object of three parts; return its entity tag and its bytes."""
     created = await client.call("CreateMultipartUpload", Bucket="photos", Key="a", **more)
     where = {"Bucket": "photos", "Key": "a", "UploadId": created["UploadId"]}
-    bodies = [bytes([number]) * size for number, size in ((1, 1500), (2, 2000), (3, 7))]
+    bodies = [distinct_bytes(size, seed=size) for size in (1500, 2000, 7)]
     parts = []
     for number, body in enumerate(bodies, 1):
         part = await client.call("UploadPart", **where, PartNumber=number, Body=body)

@@ -22,6 +22,7 @@ from storage.s3.signing.chunked import (
 )
 from storage.s3.signing.payload import EMPTY_SHA256, Payload
 from storage.s3.signing.v4 import Seed
+from tests.distinct import distinct_bytes
 
 SECRET = "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY"
 SCOPE = b"20130524/us-east-1/s3/aws4_request"
@@ -147,7 +148,7 @@ def test_botocore_agrees(body: bytes, chunk_bytes: int, data: st.DataObject) -> 
 
 
 @given(
-    st.lists(st.integers(8192, 9000).map(lambda size: bytes(size - 3) + b"end"), max_size=3),
+    st.lists(st.integers(8192, 9000).map(lambda size: distinct_bytes(size, seed=size)), max_size=3),
     st.binary(max_size=20),
     st.data(),
 )
