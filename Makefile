@@ -19,7 +19,7 @@ BIN := .venv/bin
 # Some machines forbid it; a cloud's processes would then all compile the same sources at each start.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help setup up down status compile wheel image install check test run-test test-full run-test-full record-costs coverage test-long prepare-long soak lint docs site bench clean
+.PHONY: help setup up down status compile wheel image install check test run-test test-full run-test-full run-tests record-costs coverage test-long prepare-long soak lint docs site bench clean
 
 help:
 	@echo "make up       build what is missing, and start a cloud; without root or sudo, the store"
@@ -33,6 +33,7 @@ help:
 	@echo "make test     lint, and the tests that need no root, server or guest; under 10 minutes"
 	@echo "make test-full  the other tests, except the long ones; needs root, installs Debian packages"
 	@echo "make run-test, make run-test-full  their tests alone, without lint and without compiling"
+	@echo "make run-tests  both of these"
 	@echo "make record-costs  write tests/costs.txt from the last run of these two"
 	@echo "make coverage branch coverage of these two, in build/coverage"
 	@echo "make test-long  clusters under faults, real guests, tempest and OpenTofu; takes hours, resumes"
@@ -87,6 +88,12 @@ test-full: .venv/installed-test
 
 run-test-full: .venv-clients/installed build/tiny.qcow2
 	$(SANDBOX) tools/test.sh test-full $(ARGS)
+
+# ARGS may select tests of only one tier; pytest's status for the other is then 5.
+run-tests: .venv-clients/installed build/tiny.qcow2
+	$(SANDBOX) tools/test.sh test $(ARGS); first=$$?; \
+	$(SANDBOX) tools/test.sh test-full $(ARGS); \
+	case "$$first $$?" in "0 0" | "0 5" | "5 0") ;; *) exit 1 ;; esac
 
 record-costs: .venv/installed-test
 	@$(BIN)/python -m tests.cost_record
