@@ -110,6 +110,7 @@ class Run:
 
     def test(self, files: dict[str, list[str]], jobs: int, *, are_whole: bool) -> None:
         """Run the files that have no valid result. Only results of whole files are recorded."""
+        is_prepared = all(step and step.has_passed for step in self.results.values())
         inputs, stored = Inputs(self._commit), self._record.parts
         digests = {name: inputs.digest(name) for name in files}
         valid = {name for name in files if name in stored and stored[name].inputs == digests[name]}
@@ -127,7 +128,8 @@ class Run:
             }
             for future in as_completed(running):
                 self.results[running[future]] = result = future.result()
-                if are_whole:
+                # A test may have skipped for want of what a failed script builds.
+                if are_whole and (is_prepared or not result.skipped):
                     stored[running[future]] = result
                     self._record.save()
         finally:

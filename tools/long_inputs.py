@@ -28,6 +28,8 @@ _FILE_NAME = re.compile(r"\w+\.py\b")
 _PAGE = re.compile(r"\.md\b|\bdocs\b")
 _VARIABLE = re.compile(r'environ\.get\(\s*"(?!(?:PATH|HOME|SANDBOX)")(\w+)"')
 """Finds the environment variables that select or size tests, such as FIRST_SEED."""
+_COMMON_VARIABLES = ("ATOLL_INTERPRETED", "PYTEST_ADDOPTS")
+"""These affect every part, although no test reads them."""
 
 
 class _Uses(NamedTuple):
@@ -48,15 +50,18 @@ class Inputs:
         self._pages = {path for path in self._entries if re.match(r"docs/|[^/]*\.md$", path)}
         self._modules = set(filter(self._is_test_module, self._entries))
         self._uses: dict[str, _Uses] = {}
+        answer = subprocess.check_output(["git", "rev-parse", "--is-shallow-repository"], text=True)
+        self._is_shallow = answer.strip() == "true"
 
     def digest(self, part: str) -> str:
         """Return a digest of a part's files, and of how this process would run it."""
         paths, variables = self.of(part)
         state = (
             sorted((path, self._entries[path]) for path in paths),
-            sorted((name, os.environ.get(name)) for name in variables),
+            sorted((name, os.environ.get(name)) for name in variables.union(_COMMON_VARIABLES)),
             sys.version_info[:2],
             os.geteuid() == 0,  # other users skip tests
+            self._is_shallow,  # such a clone skips the tests of released versions
         )
         return hashlib.sha256(repr(state).encode()).hexdigest()[:16]
 

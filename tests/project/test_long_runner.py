@@ -8,7 +8,9 @@ import time
 import pytest
 
 from tests.schedule import ROOT
+from tools.long import Run
 from tools.long_inputs import RESULTS, Inputs
+from tools.long_results import Record, Result
 
 pytestmark = pytest.mark.process
 
@@ -177,3 +179,32 @@ def test_what_a_part_depends_on(repository, monkeypatch):
     digest = commit.digest("tests/a/test_it.py")
     monkeypatch.setenv("SEED", "2")
     assert commit.digest("tests/a/test_it.py") != digest
+
+
+@pytest.mark.parametrize("name", ["ATOLL_INTERPRETED", "PYTEST_ADDOPTS"])
+def test_every_part_depends_on_the_variables_that_steer_pytest(repository, monkeypatch, name):
+    repository.commit(FILES)
+    monkeypatch.chdir(repository.path)
+    digest = Inputs("HEAD").digest("tests/test_a.py")
+    monkeypatch.setenv(name, "other")
+    assert Inputs("HEAD").digest("tests/test_a.py") != digest
+
+
+def test_results_of_a_shallow_clone_are_not_valid_in_a_full_one(repository, monkeypatch, tmp_path):
+    repository.commit(FILES)
+    repository.git("clone", "-q", "--depth=1", repository.path.as_uri(), tmp_path / "shallow")
+    monkeypatch.chdir(tmp_path / "shallow")
+    digest = Inputs("HEAD").digest("tests/test_a.py")
+    monkeypatch.chdir(repository.path)
+    assert Inputs("HEAD").digest("tests/test_a.py") != digest
+
+
+@pytest.mark.parametrize(("is_prepared", "kept"), [(True, {"a", "b"}), (False, {"b"})])
+def test_skips_after_a_failed_script_are_not_recorded(repository, monkeypatch, is_prepared, kept):
+    commit, record = repository.commit(FILES), Record()
+    monkeypatch.chdir(repository.path)
+    run = Run(commit, record)
+    run.results["tools/long/released.sh"] = Result(commit, is_prepared, 0)
+    run._run_tests = lambda part, _, digest: Result(commit, True, 0, digest, int(part == "a"))
+    run.test({"a": [], "b": []}, 1, are_whole=True)
+    assert record.parts.keys() == kept
