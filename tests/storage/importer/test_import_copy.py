@@ -19,12 +19,13 @@ from storage.model.listing import Query
 from storage.model.reserved import parts_of
 from storage.proxy.engine import BytesBody
 from storage.proxy.manifest import Manifest
+from tests.distinct import distinct_bytes
 from tests.storage.importer.migration import BUCKET, SOURCE_SECRET, Migration, foreign, migration
 from tests.storage.proxy.erasure.erasure_env import PLAIN
 from tests.storage.s3.s3_harness import Answer, ApiError
 from tests.storage.wrong_clocks import DAY_S, jump
 
-PARTS = [b"a" * 1500, b"b" * 1000, b"c"]
+PARTS = [distinct_bytes(size, seed=size) for size in (1500, 1000, 1)]
 UNTIL = datetime(2100, 1, 1, tzinfo=UTC)
 
 
@@ -41,7 +42,7 @@ async def test_versions_keep_everything(autojump_clock: MockClock, store: dict[s
         await old.call("PutObjectLockConfiguration", ObjectLockConfiguration=lock)
         locked = await old.put(
             "a",
-            b"x" * 5000,
+            distinct_bytes(5000),
             Metadata={"colour": "red"},
             Tagging="k=v",
             CacheControl="no-cache",
@@ -54,7 +55,7 @@ async def test_versions_keep_everything(autojump_clock: MockClock, store: dict[s
         await old.put("a", b"")
         await old.upload("parts", PARTS)
         await old.upload("sealed", PARTS, ServerSideEncryption="aws:kms")
-        await old.put("kms", b"y" * 2000, ServerSideEncryption="aws:kms")
+        await old.put("kms", distinct_bytes(2000, seed="kms"), ServerSideEncryption="aws:kms")
         await trio.sleep(3600)
 
         job = await both.run()
@@ -280,7 +281,7 @@ async def test_content_without_a_usable_etag_is_read_twice(
     monkeypatch.setattr(copier, "PART_BYTES", 1000)
     await both.create()
     await both.old.put("flaky", b"x" * 1500, ServerSideEncryption="aws:kms")
-    await both.old.put("huge", b"x" * 2500)
+    await both.old.put("huge", huge := distinct_bytes(2500))
     await both.old.upload("hidden-parts", PARTS)
 
     def tamper(method: str, target: str, answer: Answer) -> None:
@@ -294,6 +295,8 @@ async def test_content_without_a_usable_etag_is_read_twice(
     [failure] = await both.failures()
     assert (failure.name, "read again" in failure.reason) == ("flaky", True)
     assert await both.differences() == [("flaky", "it is missing here")]
+    assert await both.new.get("huge") == huge
+    assert await both.new.get("hidden-parts") == b"".join(PARTS)
 
 
 async def test_an_old_version_does_not_become_current_in_place_of_a_failed_one(

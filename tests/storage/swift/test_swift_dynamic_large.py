@@ -4,9 +4,10 @@ import hashlib
 
 import pytest
 
+from tests.distinct import distinct_bytes
 from tests.storage.swift.swift_harness import Client, Swift
 
-SEGMENTS = {"big/1": b"a" * 2000, "big/2": b"b", "big/3": b"", "big/4": b"c" * 10}
+SEGMENTS = {"big/1": distinct_bytes(2000), "big/2": b"b", "big/3": b"", "big/4": b"0123456789"}
 WHOLE = b"".join(SEGMENTS.values())
 
 
@@ -84,13 +85,13 @@ async def test_copies_are_whole_unless_the_manifest_is_asked_for(owner: Client) 
     assert (await owner("GET", "c", "manifest")).body == WHOLE
     part = await owner("PUT", "c", "part", x_copy_from="c/o", range="bytes=1999-2000")
     assert part.status == 201
-    assert (await owner("GET", "c", "part")).body == b"ab"
+    assert (await owner("GET", "c", "part")).body == WHOLE[1999:2001]
 
 
 async def test_a_post_makes_changes_and_ends_a_manifest(owner: Client) -> None:
     await owner("PUT", "c", "plain", body=b"plain")
     await owner("POST", "c", "plain", x_object_manifest="s %25/big/4")
-    assert (await owner("GET", "c", "plain")).body == b"c" * 10
+    assert (await owner("GET", "c", "plain")).body == SEGMENTS["big/4"]
     await owner("POST", "c", "plain")
     assert (await owner("GET", "c", "plain")).body == b"plain"
 

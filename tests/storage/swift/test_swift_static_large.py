@@ -8,9 +8,10 @@ from typing import Any
 
 import pytest
 
+from tests.distinct import distinct_bytes
 from tests.storage.swift.swift_harness import Answer, Client, Swift
 
-SEGMENTS = {"a": b"a" * 1000, "b": b"b" * 500, "c": b"c"}
+SEGMENTS = {"a": distinct_bytes(1000, "a"), "b": distinct_bytes(500, "b"), "c": b"c"}
 WHOLE = b"".join(SEGMENTS.values())
 PUT = "multipart-manifest=put"
 GET = "multipart-manifest=get"
@@ -65,8 +66,9 @@ async def test_it_reads_as_its_segments(owner: Client) -> None:
 @pytest.mark.parametrize(
     ("asked", "status", "body"),
     [
-        ("bytes=999-1000", 206, b"ab"),
-        ("bytes=-2", 206, b"bc"),
+        ("bytes=999-1000", 206, WHOLE[999:1001]),
+        ("bytes=300-1200", 206, WHOLE[300:1201]),
+        ("bytes=-2", 206, WHOLE[-2:]),
         ("bytes=1500-", 206, b"c"),
         ("bytes=9000-", 416, None),
     ],
@@ -97,15 +99,17 @@ async def test_ranges_data_and_manifests_within_manifests(owner: Client) -> None
     data = base64.b64encode(b"data").decode()
     inner = [entry("a", range="-3"), {"data": data}, entry("b", range="0-1")]
     assert (await put(owner, "inner", inner)).status == 201
-    assert (await owner("GET", "c", "inner")).body == b"aaadatabb"
+    inner_body = SEGMENTS["a"][-3:] + b"data" + SEGMENTS["b"][:2]
+    assert (await owner("GET", "c", "inner")).body == inner_body
     outer = [{"data": data}, {"path": "c/inner", "range": "2-7"}, entry("c")]
     answer = await put(owner, "outer", outer)
     assert answer.status == 201
     told = md5(f"{md5(b'data')}{(await owner('HEAD', 'c', 'inner'))['etag'][1:-1]}:2-7;"
                f"{md5(b'c')}".encode())  # fmt: skip
     assert answer["etag"] == f'"{told}"'
-    assert (await owner("GET", "c", "outer")).body == b"dataadatabc"
-    assert (await owner("GET", "c", "outer", range="bytes=3-5")).body == b"aad"
+    outer_body = b"data" + inner_body[2:8] + b"c"
+    assert (await owner("GET", "c", "outer")).body == outer_body
+    assert (await owner("GET", "c", "outer", range="bytes=3-5")).body == outer_body[3:6]
     shown = (await owner("GET", "c", "outer", query=GET)).json
     assert shown[0] == {"data": data}
     assert (shown[1]["sub_slo"], shown[1]["range"], shown[1]["bytes"]) == (True, "2-7", 9)
@@ -229,7 +233,7 @@ async def test_a_segment_may_be_uploaded_again_but_not_changed(owner: Client) ->
     assert (await owner("GET", "c", "o")).body == WHOLE
     await owner("PUT", "s %", "a", body=b"x" * 1000)
     assert (await owner("GET", "c", "o")).status == 409
-    assert (await owner("GET", "c", "o", range="bytes=1000-1001")).body == b"bb"
+    assert (await owner("GET", "c", "o", range="bytes=1000-1001")).body == WHOLE[1000:1002]
 
 
 async def test_readers_need_the_right_to_the_segments(swift: Swift, owner: Client) -> None:

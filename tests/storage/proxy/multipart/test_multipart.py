@@ -33,6 +33,7 @@ from storage.proxy.multipart.errors import (
     PartChecksumMissingError,
     SizeMismatchError,
 )
+from tests.distinct import distinct_bytes
 from tests.storage.memory_store import BytesBody
 from tests.storage.proxy.multipart.multipart_env import ACCOUNT, BUCKET, PART, Env, multipart_env
 
@@ -53,7 +54,7 @@ async def env(request: pytest.FixtureRequest) -> AsyncIterator[Env]:
         yield made
 
 
-PARTS = (b"a" * 3000, b"b" * 2000, b"c" * 10)
+PARTS = tuple(distinct_bytes(size, seed=size) for size in (3000, 2000, 10))
 WHOLE = b"".join(PARTS)
 
 
