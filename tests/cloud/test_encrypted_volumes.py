@@ -17,6 +17,7 @@ from tests.volume.volume_cloud import volume_cloud
 pytestmark = [pytest.mark.long, pytest.mark.process]
 
 WRITES = "write -P 0xa7 0 5M", "write -P 0xa7 5M 4k", "write -P 0xa7 7000000 999"
+WRITES += ("write -D 3 8M 4M",)
 READS = [write.replace("write", "read") for write in WRITES]
 PLAINTEXT = b"\xa7" * 64
 
@@ -47,7 +48,7 @@ def test_no_command_leaves_plaintext(cloud, tmp_path):
         qemu_io(uri := volume(cloud, "attach", name)["uri"], *READS)
     for size in ("4k", "64k", "1M"):  # uncached reads have their own paths
         evict(cloud.storage.devices)
-        qemu_io(uri, *(f"read -P 0xa7 {at}M {size}" for at in range(4)))
+        qemu_io(uri, *(f"read -D 3 {at}M {size}" for at in range(8, 12)))
     run("qemu-img", "compare", image, snapshot["uri"])
     assert files_with(PLAINTEXT, data) == []
 

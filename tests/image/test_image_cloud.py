@@ -21,6 +21,7 @@ from atoll.world import real_world
 from image.stores.s3 import S3Store
 from storage.s3.replication.remote import RemoteBucket
 from tests.cloud.running_cloud import wait_for
+from tests.distinct import distinct_bytes
 from tests.image.disk_images import DISK, converted
 from tests.image.image_calls import PATCH
 from tests.image.image_cloud import CLIENTS, ImageCloud, bad_line, image_cloud
@@ -30,7 +31,7 @@ from tests.tiers import needs
 
 pytestmark = pytest.mark.slow
 
-LARGE = DISK * 20
+LARGE = distinct_bytes(40 * 2**20)
 """More than the buffers of a connection hold."""
 SDK = """
 import io, sys, openstack

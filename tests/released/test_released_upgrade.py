@@ -1,6 +1,7 @@
 """Builds of released versions are upgraded, taken back, and in the end refused."""
 
 import json
+import re
 import shutil
 from pathlib import Path
 
@@ -96,7 +97,7 @@ def test_a_new_cluster_refuses_older_nodes(nodes):
     stored.client(nodes[0], "iam").create_instance_profile(InstanceProfileName="web")
     for release in ("0.2.0", "0.3.0"):
         refusal = refusal_of(nodes[1], release, join)
-        assert f"{NEEDS_CURRENT} on every node. The refused node runs {release}" in refusal
+        assert f"need Atoll 0.5.0 on every node. The refused node runs {release}" in refusal
     assert not is_reminded(nodes[0])
 
 
@@ -216,9 +217,11 @@ def switch_under_load(node, program, other, container):
     return writing
 
 
-@pytest.mark.parametrize("release", ["0.3.0", "0.2.0"])
+@pytest.mark.parametrize("release", ["0.4.0", "0.3.0", "0.2.0"])
 def test_a_rolling_upgrade_is_finished(nodes, release):
     one, two, three, latecomer = nodes
+    way_back = max(release, "0.3.0")
+    needed = "need Atoll 0.5.0" if release == "0.4.0" else NEEDS_CURRENT
     for node in nodes:
         node.program = PROGRAMS[release]
     join = found(one)
@@ -235,19 +238,17 @@ def test_a_rolling_upgrade_is_finished(nodes, release):
 
     step(one, ATOLL, two)
     assert f"runs {release}" in run(one, "upgrade", "finish", status=2)
-    assert "waiting: Feature records need Atoll 0.4.0" in run(one, "status", "--verbose")
+    assert re.search(f"waiting: .* {needed}", run(one, "status", "--verbose"))
     step(two, ATOLL, one)
     step(three, ATOLL, two)
     stored.client(two, "iam").create_instance_profile(InstanceProfileName="web")
-    step(two, PROGRAMS["0.3.0"], three)
+    step(two, PROGRAMS[way_back], three)
     assert stored.client(two, "iam").list_instance_profiles()["InstanceProfiles"]
     step(two, ATOLL, one)
     finish(three)
 
     refusal = refusal_of(latecomer, release, join)
-    assert (
-        f"Feature records {NEEDS_CURRENT} on every node. The refused node runs {release}" in refusal
-    )
+    assert f"need Atoll 0.5.0 on every node. The refused node runs {release}" in refusal
     assert [surprise for node in (one, three) for surprise in node.surprises()] == []
     check_cannot_start(two, release, FLAGS)
     for writing in written:

@@ -14,6 +14,7 @@ from storage.volume.client import VolumeClient
 from tests.cloud.volume_commands import run, volume
 from tests.conformance import faulty_fuse
 from tests.conformance.blocks import Blocks
+from tests.conformance.store import Store
 from tests.storage.csi.driver import BLOCK, FILES, MIB, running_driver, running_store
 
 pytestmark = pytest.mark.sandbox
@@ -35,8 +36,7 @@ def host(store):
 
 def exported(store, name, folder):
     """Return a volume's image, which the store writes without NBD, FUSE or a loop device."""
-    store.kill("nbd")  # so that nothing comes from its memory
-    store.wait_until_running()
+    Store(store).drop_caches()
     volume(store, "--pool", "k8s", "export", name, str(folder / "image"))
     return folder / "image"
 
