@@ -17,6 +17,7 @@ def test_rates_allow_for_a_new_server_and_the_current_period():
 
 
 @pytest.mark.slow
+@pytest.mark.process  # qemu-img
 async def test_graphs_show_stored_load(cloud):
     server_id = await cloud.new_server("web")
     get, metering = (await cloud.signed_in()).get, cloud.identity.apps["metering"].state

@@ -179,6 +179,7 @@ async def test_the_usage_file_keeps_its_released_kinds(cloud: DashboardCloud) ->
     assert "Public address" in {row["kind"] for row in rows}
 
 
+@pytest.mark.process  # qemu-img
 async def test_the_network_tab_ignores_ports_that_only_claim_the_server(
     cloud: DashboardCloud,
 ) -> None:

@@ -143,10 +143,12 @@ def accounts_of(engine: Engine) -> Accounts:
 
 
 @asynccontextmanager
-async def _without_guest_image(data: Path, services: Mapping[str, object]) -> AsyncIterator[None]:
-    """Keep compute from uploading build/tiny.qcow2, which takes longer than most tests."""
+async def _on_any_host(data: Path, services: Mapping[str, object]) -> AsyncIterator[None]:
+    """Give a new cloud the same contents for every user, whatever the host has installed."""
     with ExitStack() as stack:
-        if "compute" in services:
+        if "network" in services:  # no agent runs, so the default networks need no root
+            stack.enter_context(patch("net.declaration.check_networking", lambda *_: ""))
+        if "compute" in services:  # uploading build/tiny.qcow2 takes longer than most tests
             stack.enter_context(
                 patch("compute.defaults.first_start.first_image", lambda: data / "no.qcow2")
             )
@@ -167,7 +169,7 @@ async def open_cloud(
     config = config.replace("the test", {**QUICK, **(settings or {})})
     context = RoleContext(config=config, data=data, world=world, name="control")
     async with (
-        _without_guest_image(data, others),
+        _on_any_host(data, others),
         open_chassis(context) as shared,
         engine_in_memory() as engine,
         open_services(
