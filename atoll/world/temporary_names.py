@@ -15,10 +15,9 @@ import random
 import re
 from contextlib import ExitStack, suppress
 from functools import lru_cache, partial
+from hashlib import blake2b
 from pathlib import Path
 from typing import Final
-
-from xxhash import xxh3_128_hexdigest
 
 from atoll.world.file_lock import is_at, lock_path, try_lock
 from atoll.world.ownership import open_shared
@@ -52,7 +51,7 @@ def publish(hidden: Path, path: Path) -> None:
     These file systems often lack RENAME_NOREPLACE and hard links, or cache each link separately.
     So processes that want the same name take turns, by a lock file.
     """
-    turn = path.with_name(f"{_PREFIX}{xxh3_128_hexdigest(os.fsencode(path.name))}")
+    turn = path.with_name(_PREFIX + blake2b(os.fsencode(path.name), digest_size=16).hexdigest())
     opener = partial(open_shared, turn, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
     with lock_path(turn, opener, _LOCK_WAIT_MS):
         try:
