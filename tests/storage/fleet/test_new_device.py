@@ -66,8 +66,10 @@ def test_a_former_leader_does_not_report_what_it_waited_for():
             return any("rings_wait" in status for status in statuses)
 
         await add_heavy_device(scene)
-        scene.cluster.machines[0].cut_power(20)
+        leader = scene.cluster.machines[0]
+        leader.die()  # a power cut lasts a random time, which may be too short for a new leader
         await scene.until(is_waiting, 20)
+        leader.is_dead = False
         await scene.until(lambda: not is_waiting(), 30)
 
     play(Shape(3, 1, 3, 1), story)
