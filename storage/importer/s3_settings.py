@@ -15,6 +15,7 @@ from storage.model.policies import Policies
 from storage.s3.access.decision import OWNERSHIP, PUBLIC_BLOCK, Ownership, PublicBlock
 from storage.s3.access.gate import POLICY
 from storage.s3.access.granting import IGNORES_ACLS
+from storage.s3.access.publication import without_shown_referrers
 from storage.s3.attributes.retention import BUCKET_DEFAULT, parse_configuration
 from storage.s3.attributes.tags import to_xml
 from storage.s3.errors import S3Error
@@ -154,7 +155,11 @@ class _Translation:
     def _policy(self, _name: str, data: bytes) -> None:
         text = decode_json(data)
         parse_new_policy(text, Kind.BUCKET, self._bucket)
-        self._values[DOCUMENT + POLICY] = json.dumps(in_order(json.loads(text)))
+        stored = without_shown_referrers(text.encode())
+        if stored != text.encode():
+            self.omit("the referrers of the Swift ACL, which S3 does not serve")
+        if stored:
+            self._values[DOCUMENT + POLICY] = json.dumps(in_order(json.loads(stored)))
 
     def _lifecycle(self, _name: str, data: bytes) -> None:
         rules = []

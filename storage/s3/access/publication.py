@@ -42,6 +42,7 @@ _WRITES: Final = ("s3:PutObject", "s3:DeleteObject", "s3:DeleteObjectVersion")
 _LOCATION: Final = "s3:GetBucketLocation"
 """`mc anonymous` grants it with each kind of access, and recognizes none without it."""
 _REFERRER: Final = ".r:"
+_REFERRER_SIDS: Final = {OBJECTS: "SwiftReferrersRead", LISTINGS: "SwiftReferrersList"}
 
 
 def entries_of(acl: str) -> list[str]:
@@ -88,10 +89,17 @@ def statements_of_acl(bucket: str, acl: str) -> dict[str, Json]:
         if names
     }
     return {
-        entry: public_statement(bucket, entry) | ({"Condition": condition} if condition else {})
+        entry: public_statement(bucket, entry)
+        | ({"Sid": _REFERRER_SIDS[entry], "Condition": condition} if condition else {})
         for entry in _ACTIONS
         if entry == OBJECTS or entry in entries
     }
+
+
+def without_shown_referrers(document: bytes) -> bytes:
+    """Return another Atoll's policy without what only shows its Swift ACL; it may be empty."""
+    sids = _REFERRER_SIDS.values()
+    return _keep(document, [one for one in _statements(document) if one.get("Sid") not in sids])
 
 
 def _referrer_pattern(host: str) -> str:
@@ -163,7 +171,7 @@ def missing_statements(document: bytes | None, bucket: str, acl: str) -> dict[st
     return {
         entry: statement
         for entry, statement in statements_of_acl(bucket, acl).items()
-        if entry not in published and statement not in stored
+        if entry not in published and _unnamed(statement) not in stored
     }
 
 
@@ -179,7 +187,7 @@ def without_referrers(document: bytes, bucket: str, acl: str) -> bytes:
 
     Clients write back what they were shown. If stored, these statements would open S3's address.
     """
-    shown = [one for one in statements_of_acl(bucket, acl).values() if "Condition" in one]
+    shown = [_unnamed(one) for one in statements_of_acl(bucket, acl).values() if "Condition" in one]
     return _keep(document, [one for one in _statements(document) if _unnamed(one) not in shown])
 
 

@@ -7,6 +7,7 @@ import pytest
 
 from atoll.features import FixedFeatures
 from storage.auth.static_users import StaticUsers
+from storage.importer import s3_settings
 from storage.model import features
 from storage.s3.access.veto import Veto
 from storage.s3.configuration import Configurations
@@ -277,3 +278,16 @@ async def test_a_swift_listing_is_served_beside_a_policy_during_the_upgrade(buck
     await set_policy(bucket.owner, LIST, READ)
     await bucket.set_readers(".r:*,.rlistings")
     assert await bucket.served() == OBJECTS | LISTINGS
+
+
+@pytest.mark.parametrize("kept", [[], [KEEP]])
+async def test_an_import_does_not_turn_referrers_into_a_policy(bucket, kept):
+    if kept:
+        await set_policy(bucket.owner, *kept)
+    await bucket.set_readers(".r:*,.r:-x,.rlistings")
+    shown = await bucket.statements()
+    translation = s3_settings._Translation(BUCKET, None)
+    translation.steps()["policy"]("policy", json.dumps({"Statement": shown}).encode())
+    values, omissions = translation.settings.values, translation.settings.omissions
+    assert [json.loads(one)["Statement"] for one in values.values()] == [shown[:1]] * len(kept)
+    assert omissions == ["the referrers of the Swift ACL, which S3 does not serve"]
