@@ -98,8 +98,11 @@ def statements_of_acl(bucket: str, acl: str) -> dict[str, Json]:
 
 def without_shown_referrers(document: bytes) -> bytes:
     """Return another Atoll's policy without what only shows its Swift ACL; it may be empty."""
-    sids = _REFERRER_SIDS.values()
-    return _keep(document, [one for one in _statements(document) if one.get("Sid") not in sids])
+    return _keep(document, [one for one in _statements(document) if not _shows_referrers(one)])
+
+
+def _shows_referrers(statement: Json) -> bool:
+    return statement.get("Sid") in _REFERRER_SIDS.values() and statement["Effect"] == "Allow"
 
 
 def _referrer_pattern(host: str) -> str:
@@ -188,7 +191,10 @@ def without_referrers(document: bytes, bucket: str, acl: str) -> bytes:
     Clients write back what they were shown. If stored, these statements would open S3's address.
     """
     shown = [_unnamed(one) for one in statements_of_acl(bucket, acl).values() if "Condition" in one]
-    return _keep(document, [one for one in _statements(document) if _unnamed(one) not in shown])
+    kept = (one for one in _statements(document) if _unnamed(one) not in shown)
+    # An edited one is a statement of its own, which an import must not take for a shown one.
+    sids = _REFERRER_SIDS.values()
+    return _keep(document, [_unnamed(one) if one.get("Sid") in sids else one for one in kept])
 
 
 def without_entries(document: bytes, bucket: str, entries: Collection[str]) -> bytes:

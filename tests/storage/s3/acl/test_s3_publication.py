@@ -291,3 +291,15 @@ async def test_an_import_does_not_turn_referrers_into_a_policy(bucket, kept):
     values, omissions = translation.settings.values, translation.settings.omissions
     assert [json.loads(one)["Statement"] for one in values.values()] == [shown[:1]] * len(kept)
     assert omissions == ["the referrers of the Swift ACL, which S3 does not serve"]
+
+
+@pytest.mark.parametrize("effect", ["Allow", "Deny"])
+async def test_an_import_keeps_a_referrer_statement_that_was_edited(bucket, effect):
+    await bucket.set_readers(".r:*,.r:-x")
+    (shown,) = await bucket.statements()
+    condition = {"StringLike": {"aws:Referer": ["*://y/*"]}}
+    await set_policy(bucket.owner, {**shown, "Effect": effect, "Condition": condition})
+    document = json.dumps({"Statement": await bucket.statements()}).encode()
+    translation = s3_settings._Translation(BUCKET, None)
+    translation.steps()["policy"]("policy", document)
+    assert (len(translation.settings.values), translation.settings.omissions) == (1, [])
