@@ -46,7 +46,7 @@ def choose_folder(requested: Path, environment: Mapping[str, str]) -> Path:
     if volume is None or volume == requested:
         return requested
     if _has_store(requested):
-        is_second = os.path.lexists(volume / SUBFOLDER / CLUSTER_FILE)
+        is_second = any(os.path.lexists(one / CLUSTER_FILE) for one in (volume, volume / SUBFOLDER))
         reason = f"{requested} already has a store; " + (
             f"the volume has another store, which the command `server {volume}` serves"
             if is_second
