@@ -85,12 +85,19 @@ class Doors:
         app: the application that answers new requests.
     """
 
-    def __init__(self, context: RoleContext, node: Node, usage: KeyUsage | None = None) -> None:
+    def __init__(
+        self,
+        context: RoleContext,
+        node: Node,
+        usage: KeyUsage | None = None,
+        user_sources: Sequence[str] = USERS,
+    ) -> None:
         """Open the doors; the files are read again whenever the operator asks for a reload.
 
         Args:
             node: open.
             usage: None if the keys' last use is not recorded.
+            user_sources: import paths of the sources of users besides users.toml.
 
         Raises:
             OperatorError: a file of users or keys cannot be used.
@@ -104,7 +111,7 @@ class Doors:
         node.store.guard = self._guard.check
         secret = node.secret
         self._others = [
-            load(path)(context.data, secret, context.config, context.world) for path in USERS
+            load(path)(context.data, secret, context.config, context.world) for path in user_sources
         ]
         self._rate_limits = _rate_limits(node.store, context, node.cluster.hash_salt)
         self.app, self._s3, self._first_user, self._tenants = self._open()

@@ -101,7 +101,7 @@ async def main(context: RoleContext) -> None:
         if ADMIN in services or DASHBOARD in services:
             usage = KeyUsage(site.store.service(KEY_USAGE), world.clock)
         doors = Doors(context, node, usage)
-        front = _Counted(doors, node.epochs, trail)
+        front = CountedDoors(doors, node.epochs, trail)
         spool = Spool(world, StorageFolder(context.data).access_logs, context.index, server.workers)
         access_logs = Gatherer(world, node.store, config[S3Settings].region, spool)
         served = ServedRequests(node.store, f"{node.identity.node_id}-{context.index}")
@@ -149,19 +149,20 @@ LAST_AUDIT_S: Final = 1.0
 _READING: Final = frozenset(("GET", "HEAD"))
 
 
-class _Counted:
+class CountedDoors:
     """Registers each request with the epoch of the rings that it began with.
 
     A read is unregistered when its response begins. From then on it only reads payloads, which
     never change. So a download that takes hours does not delay a change of the rings.
     """
 
-    def __init__(self, doors: Doors, epochs: Epochs, trail: AuditTrail) -> None:
+    def __init__(self, doors: Doors, epochs: Epochs, trail: AuditTrail | None) -> None:
         self._doors = doors
         self._trail = trail
         self._epochs = epochs
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Answer one request."""
         method, entry = scope.get("method"), _Entry(self._epochs, send)
         scope[TRAIL] = self._trail
         for_reader.set(method in _READING)

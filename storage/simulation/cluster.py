@@ -25,6 +25,8 @@ from storage.placement.node_file import NodeIdentity, write_node
 from storage.placement.rings import ACCOUNTS, CONTAINERS, Rings, ring_path
 from storage.placement.voters import Placement
 from storage.settings import StorageSettings
+from storage.simulation.doors.site import ADDRESS
+from storage.simulation.doors.users import USERS_FILE
 from storage.simulation.faults import DATA, FaultInjector
 from storage.simulation.index import MAP_SIZE_BYTES
 from storage.simulation.machine import Machine, Worker
@@ -256,7 +258,8 @@ class Cluster:
         write_policies(disk, DATA.rings, self.shape.policies)
         if self.shape.is_paired:
             machine.is_paired = True
-            disk.replace(DATA.users, b"")
+            machine.front_address = ADDRESS
+        disk.replace(DATA.users, USERS_FILE)
         for name, data in files.items():
             disk.replace(ring_path(DATA.rings, name), data)
         for device in machine.devices:

@@ -37,13 +37,15 @@ from storage.node.running import Running
 from storage.placement.node_file import rpc_address
 from storage.placement.rings import Rings, read_rings
 from storage.placement.rings_file import FILE_NAME as RINGS_FILE
+from storage.processes.doors import Doors
 from storage.processes.feature_duty import follow_record, survey
 from storage.processes.keeper import Keeper
+from storage.processes.worker import CountedDoors
 from storage.rpc.server import RpcServer
 from storage.rpc.settings import RpcSettings
 from storage.settings import StorageSettings
+from storage.simulation.doors.http import serve_http
 from storage.simulation.doors.s3 import S3Door
-from storage.simulation.doors.site import serve_standby
 from storage.simulation.doors.swift import SwiftDoor
 from storage.simulation.faults import DATA, FaultInjector, device_of
 from storage.simulation.index import CachedIndex, create_index, open_index
@@ -138,14 +140,25 @@ class Worker:
             handlers = node_handlers(node, process.world, ask, partial(survey, node))
             handlers |= recovery_handlers(Running(process.world, DATA.root, machine.config, node))
             server = RpcServer(process.world, node.peers.identity, handlers, RPC)
-            self.process, self.node = process, node
-            world = process.world
-            self._voices = node.store, SwiftDoor(node.store, world), S3Door(node, world)
-            try:
-                serve = partial(server.serve, listener, context.stopping)
-                await (_with_standby(node, serve) if machine.is_paired else serve())
-            finally:
-                self.node = None
+            async with trio.open_nursery() as nursery:
+                await self._open_doors(context, node, nursery)
+                self.process, self.node = process, node
+                try:
+                    await server.serve(listener, context.stopping)
+                finally:
+                    self.node = None
+                nursery.cancel_scope.cancel()
+
+    async def _open_doors(self, context: RoleContext, node: Node, nursery: trio.Nursery) -> None:
+        """Assemble both APIs as a real worker does, and start their background work."""
+        doors = Doors(context, node, user_sources=())  # identity's roster needs real files
+        app = CountedDoors(doors, node.epochs, None)
+        self._voices = node.store, SwiftDoor(app, node), S3Door(app, context.world.clock)
+        nursery.start_soon(node.store.quotas.run)
+        if self.machine.is_paired:
+            nursery.start_soon(doors.follow_site, trio.TASK_STATUS_IGNORED)
+        if address := self.machine.front_address:
+            nursery.start_soon(serve_http, app, await context.world.network.listen(address))
 
 
 class Machine:
@@ -166,6 +179,7 @@ class Machine:
             process notices the death, it still finds records in the index that it has open.
         is_dead: whether it has lost its power for good.
         is_paired: whether its processes also do the work between two sites.
+        front_address: where its workers serve HTTP to other clusters; empty for nowhere.
         clock: the clock that all its processes read.
         disk: the disk that holds all its devices.
         indexes: the indexes of its devices.
@@ -189,6 +203,7 @@ class Machine:
         self.lost_payload_opens = 0
         self.is_dead = False
         self.is_paired = False
+        self.front_address = ""
         self.config = config
         self.clock = SimulatedClock()
         self.disk = MemoryDisk(DISK_SIZE_BYTES)
@@ -465,13 +480,6 @@ class Machine:
         folder = DeviceFolder(self.disk, DATA.device(number))
         folder.payloads.index = self.indexes.get(number)
         return folder
-
-
-async def _with_standby(node: Node, work: Callable[[], Awaitable[None]]) -> None:
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(serve_standby, node)
-        await work()
-        nursery.cancel_scope.cancel()
 
 
 async def _survive(device: Path) -> None:

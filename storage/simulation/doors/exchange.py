@@ -10,7 +10,7 @@ from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, Protocol
-from urllib.parse import quote
+from urllib.parse import quote, unquote
 
 from atoll.http import App
 from storage.model.errors import (
@@ -25,7 +25,6 @@ from storage.model.errors import (
 from storage.proxy.engine import Attributes, Body
 
 ACCOUNT = "AUTH_sim"
-KEY = "secret"
 SECRET = bytes(32)
 HOST = "simulated"
 
@@ -148,7 +147,8 @@ async def exchange(
             for name, value in message["headers"]:
                 answer.headers[name.decode().lower()] = value.decode()
             return
-        answer.body += message.get("body", b"")
+        if method != "HEAD":
+            answer.body += message.get("body", b"")
         answer.is_complete = not message.get("more_body", False)
 
     scope = {
@@ -156,7 +156,7 @@ async def exchange(
         "http_version": "1.1",
         "method": method,
         "scheme": "http",
-        "path": path,
+        "path": unquote(path),
         "raw_path": path.encode(),
         "query_string": query.encode(),
         "client": ("127.0.0.1", 40000),
@@ -218,8 +218,9 @@ class Door(ABC):
         headers: Mapping[str, str] | None = None,
         body: SizedBody | None = None,
         query: str = "",
+        account: str = ACCOUNT,
     ) -> Answer:
-        """Send a request as a user who may do everything, and return the answer."""
+        """Send a request as the administrator of an account, and return the answer."""
 
     async def put_object(
         self,

@@ -2,28 +2,18 @@
 
 from __future__ import annotations
 
-from base64 import b64encode
 from collections.abc import Mapping
-from email.utils import formatdate
-from hmac import digest
-from urllib.parse import quote, urlencode
+from urllib.parse import parse_qsl, quote, urlencode
 
+from atoll.aws.regions import DEFAULT_REGION
+from atoll.aws.signer import Signer, canonical_query
 from atoll.aws.xml import parse
-from atoll.world import World, wall_s
-from storage.auth.keys import AccessKey
-from storage.auth.static_users import identity_of
+from atoll.http import App
+from atoll.world import Clock, wall_s
 from storage.model.listing import Query
-from storage.node.node import Node
-from storage.proxy.multipart.multipart import Multipart, MultipartSettings
-from storage.s3.app import S3App
-from storage.s3.encryption.keyring import Keyring
-from storage.s3.iam.principals import Principals
-from storage.s3.iam.store import DirectoryStore
-from storage.s3.settings import S3Settings
 from storage.simulation.doors.exchange import (
+    ACCOUNT,
     HOST,
-    KEY,
-    SECRET,
     Answer,
     Door,
     Hash,
@@ -31,37 +21,22 @@ from storage.simulation.doors.exchange import (
     SizedBody,
     exchange,
 )
-from storage.simulation.doors.swift import USER
-
-ACCESS_KEY = "SIM"
-
-
-class _OneKey:
-    """Knows only one access key."""
-
-    async def find(self, access_key: str) -> AccessKey | None:
-        """Return the key."""
-        return AccessKey(ACCESS_KEY, KEY, identity_of(USER)) if access_key == ACCESS_KEY else None
+from storage.simulation.doors.users import user_of
 
 
 class S3Door(Door):
     """The S3 front door of a process.
 
     Args:
-        node: the node that is served.
+        app: the application that the process serves.
+        clock: that of its machine, so that signatures are valid however wrong it is.
     """
 
     metadata_prefix = "x-amz-meta-"
 
-    def __init__(self, node: Node, world: World) -> None:
-        users = {USER.name: USER}
-        principals = Principals(_OneKey(), users, DirectoryStore(node.store), SECRET, world)
-        multipart = Multipart(world, node.clock, node.store, MultipartSettings())
-        self._clock = world.clock
-        keyring, settings = Keyring([SECRET], {}), S3Settings()
-        self._app = S3App(
-            node.store, multipart, principals, settings, world, principals, keyring=keyring
-        )
+    def __init__(self, app: App, clock: Clock) -> None:
+        self._app = app
+        self._clock = clock
 
     async def container(self, _: str, name: str) -> str:
         """Return the path of a bucket, whether it exists or not."""
@@ -85,12 +60,19 @@ class S3Door(Door):
         headers: Mapping[str, str] | None = None,
         body: SizedBody | None = None,
         query: str = "",
+        account: str = ACCOUNT,
     ) -> Answer:
-        """Send a request with a version 2 signature (AWS: signing REST requests)."""
-        date = formatdate(wall_s(self._clock), usegmt=True)
-        named = {"host": HOST, "x-amz-date": date, **(headers or {})}
-        own = "".join(f"{key}:{named[key]}\n" for key in sorted(named) if key[:6] == "x-amz-")
-        text = f"{method}\n\n{named.get('content-type', '')}\n\n{own}{path}"
-        signature = b64encode(digest(KEY.encode(), text.encode(), "sha1")).decode()
-        named["authorization"] = f"AWS {ACCESS_KEY}:{signature}"
-        return await exchange(self._app, method, path, query, named, body)
+        """Send a signed request."""
+        user = user_of(account)
+        signer = Signer(
+            access_key=user.access_key,
+            secret=user.secret_key,
+            host=HOST,
+            region=DEFAULT_REGION,
+            service="s3",
+        )
+        query = canonical_query(dict(parse_qsl(query, keep_blank_values=True)))
+        signed = signer.signed_headers(
+            method, f"{path}?{query}", headers or {}, "UNSIGNED-PAYLOAD", wall_s(self._clock)
+        )
+        return await exchange(self._app, method, path, query, {"host": HOST, **signed}, body)

@@ -6,16 +6,13 @@ import json
 from collections.abc import Mapping
 from urllib.parse import quote, urlencode
 
-from atoll.world import World
+from atoll.http import App
 from storage.auth.static_users import StaticUsers
-from storage.auth.users_file import User
 from storage.model.listing import Query
-from storage.proxy.store import Store
+from storage.node.node import Node
 from storage.simulation.doors.exchange import (
     ACCOUNT,
     HOST,
-    KEY,
-    SECRET,
     Answer,
     Door,
     Hash,
@@ -23,25 +20,23 @@ from storage.simulation.doors.exchange import (
     SizedBody,
     exchange,
 )
-from storage.swift.app import SwiftApp
+from storage.simulation.doors.users import USERS, user_of
 from storage.swift.metadata import OBJECT_PREFIX
-from storage.swift.settings import SwiftSettings
-
-USER = User("sim:client", KEY, ACCOUNT, frozenset(["admin"]))
 
 
 class SwiftDoor(Door):
     """The Swift front door of a process.
 
     Args:
-        store: the store that is served.
+        app: the application that the process serves.
+        node: its node, whose secret signs the tokens.
     """
 
     metadata_prefix = OBJECT_PREFIX
 
-    def __init__(self, store: Store, world: World) -> None:
-        self._users = StaticUsers({USER.name: USER}, SECRET, world.clock)
-        self._app = SwiftApp(store, self._users, SwiftSettings(), world)
+    def __init__(self, app: App, node: Node) -> None:
+        self._app = app
+        self._users = StaticUsers(USERS, node.secret, node.store.world.clock)
 
     async def container(self, account: str, name: str) -> str:
         """Return the path of a container, whether it exists or not."""
@@ -61,9 +56,11 @@ class SwiftDoor(Door):
         headers: Mapping[str, str] | None = None,
         body: SizedBody | None = None,
         query: str = "",
+        account: str = ACCOUNT,
     ) -> Answer:
         """Send a request, with a fresh token."""
-        grant = await self._users.authenticate(USER.name, KEY)
+        user = user_of(account)
+        grant = await self._users.authenticate(user.name, user.key)
         token = "" if grant is None else grant.token
         named = {"host": HOST, "x-auth-token": token, **(headers or {})}
         return await exchange(self._app, method, path, query, named, body)
