@@ -449,12 +449,14 @@ def voting_devices(reports: Iterable[Report | None]) -> set[int]:
 
 def lacks_majority(number: int, placement: Placement, voting: set[int]) -> bool:
     """Tell whether some partition of a device has too few other voters to fill the device from."""
-    return any(
-        len(voting.intersection(numbers) - {number}) < majority(len(numbers))
-        for voters in placement.voters_of_all()
-        for numbers in set(voters)
-        if number in numbers
-    )
+    for voters, arrivals in zip(
+        placement.voters_of_all(), placement.arrivals_of_all(), strict=True
+    ):
+        for numbers, unproven in set(zip(voters, arrivals, strict=True)):
+            for group in (set(numbers), set(numbers).difference(unproven)):
+                if number in group and len((voting & group) - {number}) < majority(len(group)):
+                    return True
+    return False
 
 
 async def _is_served(ask: Ask, number: int) -> bool:

@@ -61,7 +61,7 @@ class ReplicationReport:
         young: differences that were left alone, because they may still be taken back.
         unsettled: those of them that are older than the device's wait for its vote.
         silent: peers that did not answer.
-        unfilled: peers that are being filled themselves, and so prove nothing.
+        unfilled: peers that prove nothing, because they are being filled or were just replaced.
     """
 
     ranges_differing: int = 0
@@ -141,7 +141,7 @@ class Replicator:
         differing: Differing = {}
         with isolate(f"the bans of device {self._local.number}"):
             await self._bans.lift(at_milliseconds(self._now_ms() - self._settle_ms))
-        shared = self._shares()
+        shared, disks = self._shares(), dict(self._replicas)
         for peer, shares in shared.items():
             compare = partial(self._compare, shares=shares, differing=differing, report=report)
             await self._attempt(peer, report, compare)
@@ -151,6 +151,8 @@ class Replicator:
         if not report.records_failed:  # no earlier, because a ban also keeps out copies of rows
             for peer in shared:
                 await self._attempt(peer, report, partial(self._inherit_bans, report=report))
+        # A replaced disk has a new replica. Its empty answers must not count for the former disk.
+        report.unfilled.update(n for n in shared if self._replicas.get(n) is not disks.get(n))
         return report
 
     def _shares(self) -> dict[int, list[Share]]:

@@ -82,12 +82,17 @@ def foreign_ranges(own: int, voters: OfRanges, newcomers: OfRanges) -> bytes:
 
 
 @_remembered
-def fellow_voters(own: int, voters: OfRanges, newcomers: OfRanges) -> Set[tuple[int, ...]]:
-    """Return the sets of other voters, for all ranges that a device holds or will hold."""
+def fellow_voters(own: int, voters: OfRanges, arrivals: OfRanges) -> Set[tuple[int, ...]]:
+    """Return the sets of other voters, for all ranges that a device holds or will hold.
+
+    Each set is also returned without its arrivals. Until they are proven, they may lack writes and
+    bans from before they joined, so only a majority of the old voters can supply those.
+    """
     found = set()
-    for numbers, joining in set(zip(voters, newcomers, strict=True)):
+    for numbers, joining in set(zip(voters, arrivals, strict=True)):
         if own in numbers or own in joining:
-            found.add(tuple(number for number in numbers if number != own))
+            others = tuple(number for number in numbers if number != own)
+            found |= {others, tuple(number for number in others if number not in joining)}
     return found - {()}
 
 

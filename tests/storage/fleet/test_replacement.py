@@ -53,9 +53,13 @@ def test_a_device_is_filled_by_a_majority_where_there_is_one() -> None:
     assert voting_devices(reports) == {0, 3}
     assert voting_devices([{"roles": [disk(0, "refused"), {"role": "worker"}]}]) == set()
     placement: Any = SimpleNamespace(voters_of_all=lambda: [[(0, 1, 2), (0, 1, 3)], [(0, 2, 3)]])
+    placement.arrivals_of_all = lambda: [[(), ()], [()]]
     assert lacks_majority(1, placement, {0, 3})
     assert not lacks_majority(1, placement, {0, 2, 3})
     assert not lacks_majority(2, placement, {0, 1, 3})
+    placement.voters_of_all = lambda: [[(0, 1, 2, 3, 4)]]
+    placement.arrivals_of_all = lambda: [[(3, 4)]]
+    assert lacks_majority(2, placement, {1, 3, 4})
 
 
 def test_the_folder_of_a_new_device_is_made_once(tmp_path: Path) -> None:
