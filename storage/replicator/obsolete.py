@@ -5,6 +5,9 @@ when it lost its vote. That device may still hold the deleted record. Such a rec
 the reclaim age, and no voter knows its version. An acknowledged record is never in that state,
 because a majority of the voters holds it. A tombstone that outranks the record counts as if it was
 reclaimed already, because that can happen at any moment.
+
+Fragments, parts and tier objects are deleted on the voters' evidence too. So a failed write that
+refers to one is obsolete at any age: it could replace the voters' record, and be unreadable.
 """
 
 from __future__ import annotations
@@ -14,7 +17,7 @@ from contextlib import suppress
 
 from atoll.cluster_time import ClusterTime
 from storage.device.comparison import Copy
-from storage.model.object import ObjectRecord, State, object_prefix, outranks
+from storage.model.object import TIER, ObjectRecord, State, Where, object_prefix, outranks
 from storage.model.timestamp import DRIFT_MS_MAX, milliseconds
 from storage.proxy.agreement.quorum import majority
 from storage.replica import reads
@@ -38,6 +41,15 @@ class ObsoleteRecords:
         self, policy: int, copies: Sequence[Copy], voters: Sequence[Replica], needed: int
     ) -> list[Copy] | None:
         """Return the obsolete records, or None if fewer than `needed` voters answer."""
+        deleted = await self._find_deleted(policy, copies, voters, needed)
+        failed = await _find_failed(policy, copies, voters, needed)
+        if deleted is None or failed is None:
+            return None
+        return deleted + [copy for copy in failed if copy not in deleted]
+
+    async def _find_deleted(
+        self, policy: int, copies: Sequence[Copy], voters: Sequence[Replica], needed: int
+    ) -> list[Copy] | None:
         unknown = [one for one in copies if self._is_old(one)]
         heard = 0
         for voter in voters:
@@ -76,19 +88,55 @@ class ObsoleteRecords:
         return milliseconds(copy.record.changed) < 1000 * self._time.estimate_s() - self._age_ms
 
 
+async def _find_failed(
+    policy: int, copies: Sequence[Copy], voters: Sequence[Replica], needed: int
+) -> list[Copy] | None:
+    """Return the records with data elsewhere that no voter holds, but some voter would accept."""
+    suspects = [(copy, False) for copy in copies if _has_data_elsewhere(copy.record)]
+    heard = 0
+    for voter in voters:
+        if not suspects:
+            break
+        with suppress(ReplicaFailedError):
+            records = await _read_versions(voter, policy, [copy for copy, _ in suspects])
+            heard += 1
+            suspects = [
+                (copy, would_win or theirs is None or outranks(copy.record, theirs))
+                for (copy, would_win), theirs in zip(suspects, records, strict=True)
+                if theirs is None or not _is_same(theirs, copy.record)
+            ]
+    if suspects and heard < needed:
+        return None
+    return [copy for copy, would_win in suspects if would_win]
+
+
+def _has_data_elsewhere(record: ObjectRecord) -> bool:
+    is_coded = record.location.where == Where.FRAGMENTS
+    return record.is_data and (is_coded or TIER in record.system or bool(record.parts))
+
+
+def _is_same(theirs: ObjectRecord, ours: ObjectRecord) -> bool:
+    return (theirs.changed, theirs.payload_id) == (ours.changed, ours.payload_id)
+
+
 async def _unknown_to(voter: Replica, policy: int, copies: Sequence[Copy]) -> list[Copy]:
+    pairs = zip(copies, await _read_versions(voter, policy, copies), strict=True)
+    return [copy for copy, theirs in pairs if theirs is None or _deletes(theirs, copy.record)]
+
+
+async def _read_versions(
+    voter: Replica, policy: int, copies: Sequence[Copy]
+) -> list[ObjectRecord | None]:
+    """Return a voter's record of each copy's version."""
     _, theirs = await read_bundle(voter, policy, sorted({one.name_hash for one in copies}))
-    held = {(one.name_hash, one.record.version_id): one.record for one in theirs}
-    unknown = []
+    bundled = {(one.name_hash, one.record.version_id): one.record for one in theirs}
+    records = []
     for copy in copies:
         prefix, version = object_prefix(policy, copy.name_hash), copy.record.version_id
+        record = bundled.get((copy.name_hash, version))
         # A bundle may be cut short, and a device without a vote answers it too. This read is exact.
-        known = held.get((copy.name_hash, version)) or await voter.read(
-            reads.VERSION, prefix, version
-        )
-        if known is None or _deletes(known, copy.record):
-            unknown.append(copy)
-    return unknown
+        records.append(record or await voter.read(reads.VERSION, prefix, version))
+    return records
 
 
 def _deletes(theirs: ObjectRecord, ours: ObjectRecord) -> bool:

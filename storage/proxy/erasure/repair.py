@@ -8,6 +8,7 @@ record, a reader may still bring it to a majority, so the fragments stay.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from enum import Enum
 from typing import Protocol
@@ -135,9 +136,7 @@ class Repairs:
         if len(holders) >= needed:
             return await self.repair(debt.prefix, holders[0], also=debt.devices)
         successors = sum(_is_past(records, debt, holders) for records in found.values())
-        may_return = len(found) < len(voters) and any(
-            self._may_outrank(debt, record) for records in found.values() for record in records
-        )
+        may_return = len(found) < len(voters) and self._may_return(debt, found, needed)
         is_past = successors >= needed and not may_resend and not may_return
         is_unknown = not holders and len(found) == len(voters)
         if not is_past and not (is_unknown and has_ended):
@@ -166,11 +165,24 @@ class Repairs:
         successors = sum(_is_past(records, debt, holders) for records in found.values())
         return successors >= majority(len(voters))
 
-    def _may_outrank(self, debt: FragmentDebt, record: ObjectRecord) -> bool:
-        """Return whether a write, if it was resent to a silent voter, could replace an object."""
-        if not (debt.is_null and record.is_null and record.is_data):
-            return False
-        return milliseconds(record.created) - milliseconds(debt.created) <= self._resend_ms_max
+    def _may_return(
+        self, debt: FragmentDebt, found: Mapping[int, Sequence[ObjectRecord]], needed: int
+    ) -> bool:
+        """Return whether a silent voter may hold a replaced write with a timestamp that wins.
+
+        Its writer or a round may have sent it again. That is harmless only if a majority holds one
+        and the same successor, which is newer than the writer's last attempt.
+        """
+        if not debt.is_null:
+            return False  # the deletion of any other version wins, whatever the timestamps
+        last_attempt_ms = milliseconds(debt.created) + self._resend_ms_max
+        copies = Counter(
+            record.changed for records in found.values() for record in records if record.is_null
+        )
+        return not any(
+            count >= needed and milliseconds(changed) > last_attempt_ms
+            for changed, count in copies.items()
+        )
 
     async def repair(
         self,

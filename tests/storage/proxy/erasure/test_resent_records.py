@@ -5,9 +5,14 @@ from functools import partial
 import pytest
 import trio
 
+from storage.duties.duty import free_duty
 from storage.model.mutation import Authority, DropFragments, PutObject
+from storage.model.object import tombstone
+from storage.proxy.engine import Versioning
 from storage.proxy.erasure.repair import debt_of
 from storage.replica import reads
+from storage.replicator.handoff_return import HandoffReturn
+from storage.replicator.obsolete import ObsoleteRecords
 from tests.storage.pauses import paused
 from tests.storage.proxy.erasure.erasure_env import coded, some_bytes
 from tests.storage.reconstructor.reconstruction import AGE_S, RESENT_S_MAX, Keeper
@@ -95,3 +100,73 @@ async def test_a_resent_record_does_not_hide_the_loss_of_its_fragments(autojump_
     for device in devices[3:]:
         await store.memory.devices[device].replica.commit([drop], 5)
     assert (await Keeper(store).sweep()).lost == 1
+
+
+async def delete(store, versioned=Versioning.OFF):
+    await store.memory.store.delete_object(store.container, "o", versioned=versioned)
+
+
+@pytest.mark.parametrize("versioned", [Versioning.OFF, Versioning.SUSPENDED])
+async def test_a_write_that_overtakes_a_deletion_is_readable(autojump_clock, store, versioned):
+    silent = store.devices("o")[1]
+    record = await put(store, DATA)
+    await delete(store, versioned)
+    await resend(store, record, [silent])
+    pull(store, silent)
+    later(store, RESENT_S_MAX)
+    await Keeper(store).settle()
+    bring_back(store)
+    assert await store.get("o") == DATA
+
+
+async def test_deleting_an_old_object_frees_space_during_an_outage(autojump_clock, store):
+    silent = store.devices("o")[1]
+    record = await put(store, DATA)
+    pull(store, silent)
+    later(store, RESENT_S_MAX)
+    await delete(store)
+    await Keeper(store).settle()
+    assert list(store.held("o", record.write_id)) == [silent]
+
+
+async def test_two_failed_deletions_do_not_add_up_to_a_majority(autojump_clock, store):
+    """Between them, a round stored the object again on the voter that is silent now."""
+    first, silent, last = store.devices("o")[:3]
+    record = await put(store, DATA)
+    later(store, RESENT_S_MAX)
+    deletion = tombstone("AUTH_a", "c", "o", record.container_id, store.memory.clock.now())
+    for device, failed in ((first, deletion), (silent, record), (last, deletion)):
+        await resend(store, failed, [device])
+    pull(store, silent)
+    await Keeper(store).settle()
+    bring_back(store)
+    pull(store, last)
+    assert await store.get("o") == DATA
+
+
+@pytest.mark.parametrize("rejoins", [False, True])
+@pytest.mark.parametrize("is_deleted", [False, True])
+async def test_a_former_voter_does_not_bring_back_a_write_without_fragments(
+    autojump_clock, store, monkeypatch, is_deleted, rejoins
+):
+    memory, former = store.memory, store.devices("o")[5]
+    record = await put(store, DATA)
+    await (delete(store) if is_deleted else put(store, b"rival"))
+    expected = await memory.store.object(store.container, "o")
+    await resend(store, record, [former])
+    later(store, RESENT_S_MAX)
+    await Keeper(store).settle()
+    assert not store.held("o", record.write_id)
+
+    replicas, obsolete = memory.voters.replicas, ObsoleteRecords(memory.store.time, 86400)
+    duty = free_duty(memory.world.clock)
+    handoffs = HandoffReturn(memory.placement, replicas, replicas[former], duty)
+    if rejoins:
+        voters = memory.placement.voters_of_objects(0)
+        newcomers = [() if former in some else (former,) for some in voters]
+        monkeypatch.setattr(memory.placement, "newcomers_of_objects", lambda _: newcomers)
+        assert await handoffs.drop_obsolete(obsolete)
+    else:
+        await handoffs.run_once(obsolete)
+    assert await memory.store.object(store.container, "o") == expected
+    assert not await replicas[former].read(reads.RECORDS, store.prefix("o"))
