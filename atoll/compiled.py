@@ -238,6 +238,7 @@ MODULES = (
     "storage.writer.client",
     "storage.writer.frame",
     "storage.writer.outgoing",
+    "storage.writer.servers",
     "storage.writer.service",
     "storage.writer.writer",
 )

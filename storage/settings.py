@@ -44,6 +44,13 @@ class StorageSettings:
         low=60,
         high=365 * 86400,
     )
+    trash_age_s: int = setting(
+        86400,
+        "How long a device keeps data that the store deleted as garbage, unless space is short. "
+        "0 turns the trash off.",
+        low=0,
+        high=365 * 86400,
+    )
     keeper_interval_s: float = setting(
         1.0, "Pause between the keeper's rounds for reports and expiry.", low=0.05, high=3600
     )

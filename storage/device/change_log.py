@@ -23,6 +23,7 @@ from storage.model.mutation import (
     PutAccount,
     PutContainer,
     PutObject,
+    RestoreObject,
 )
 from storage.model.object import FORWARDED
 from storage.model.seal import DamagedError, is_sealed, pack, unpack, unpack_body
@@ -66,7 +67,7 @@ class ChangeLog:
 
     def record(self, mutation: Mutation) -> None:
         """Log a mutation that was just applied. The log must be open."""
-        if isinstance(mutation, PutObject | AmendObject):
+        if isinstance(mutation, PutObject | AmendObject | RestoreObject):
             record = mutation.record
             subject = Subject(record.account, record.container, record.name, record.version_id)
             self._append(subject, record.changed)

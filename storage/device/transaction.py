@@ -19,6 +19,7 @@ from storage.device.pack_appender import PackAppender
 from storage.device.pack_format import PACKED_BYTES_MAX
 from storage.device.pack_index import PackUpdates, find_place
 from storage.device.payload import PayloadFolder, build_trailer
+from storage.device.trash import Trash
 from storage.model.due import DueKind, due_key
 from storage.model.index import Batch, Snapshot, lookup
 from storage.model.mutation import Outcome
@@ -65,6 +66,7 @@ class Transaction:
         now_ms: the node's time, in milliseconds since 1970.
         drift_ms_max: how far a new timestamp may be ahead of it.
         appender: writes the device's packs.
+        trash: keeps what the store deletes by its own inference.
 
     Attributes:
         batch: for reads, and for writes to tables that are not cached here.
@@ -82,9 +84,11 @@ class Transaction:
         reclaim_age_s: int,
         now_ms: int,
         drift_ms_max: int,
-        appender: PackAppender | None = None,
+        appender: PackAppender,
+        trash: Trash,
     ) -> None:
-        self._appender = appender or PackAppender(payloads)
+        self._appender = appender
+        self.trash = trash
         self.packs = PackUpdates(batch)
         self.changes = ChangeLog(batch)
         self.batch = batch

@@ -83,6 +83,8 @@ PUBLICATION = ReleaseFeature(
 """The node obeys `storage.s3.access.publication.PUBLISHED`."""
 SITE_MARKS = ReleaseFeature("site-marks", "0.5.0", Scope.CLUSTER, "checks for restored sites")
 """The site's record has the fields of `storage.sites.marks`, and workers serve the call `mark`."""
+TRASH = ReleaseFeature("trash", "0.5.0", Scope.CLUSTER, "restores from the trash")
+"""Devices keep what `storage.model.trash` describes, and take its mutations and reads."""
 
 FEATURES = declared_in(globals())  # declare features above this line
 CLUSTER_FEATURES = tuple(one for one in FEATURES if one.scope is Scope.CLUSTER)

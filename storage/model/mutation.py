@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from enum import IntEnum
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, get_args
 
 import msgpack
 
@@ -423,6 +423,40 @@ class SumSubranges(NamedTuple):
     policy: int
 
 
+class TrashObject(NamedTuple):
+    """`WithdrawObject` into the trash. Like the next three, it needs the feature `trash`."""
+
+    policy: int
+    name_hash: bytes
+    write_id: bytes
+    changed: Timestamp
+
+
+class TrashFragments(NamedTuple):
+    """`DropFragments` into the trash. With a number, another device has that fragment."""
+
+    policy: int
+    name_hash: bytes
+    write_id: bytes
+    number: int | None = None
+
+
+class RestoreObject(NamedTuple):
+    """Store a record whose payload is in the trash; `is_listed` if it may have a version row."""
+
+    policy: int
+    name_hash: bytes
+    record: ObjectRecord
+    is_listed: bool = False
+
+
+class RestoreFragment(NamedTuple):
+    """Take the fragment with this file name out of the trash."""
+
+    name: bytes
+
+
+# A mutation's position in this union is its kind on the wire, so only append.
 Mutation = (
     PutObject
     | AmendObject
@@ -454,51 +488,20 @@ Mutation = (
     | OweRow
     | CopyRows
     | PurgeRows
-    | PackFragment
     | SumSubranges
+    | PackFragment
     | UpdateChangeLog
+    | TrashObject
+    | TrashFragments
+    | RestoreObject
+    | RestoreFragment
 )
-
-# A mutation's position in this tuple is its kind on the wire, so only append.
-_KINDS: tuple[Any, ...] = (
-    PutObject,
-    AmendObject,
-    WithdrawObject,
-    MarkDamaged,
-    DiscardPayload,
-    PutRow,
-    PutContainer,
-    DeleteContainer,
-    PutAccount,
-    ClearOutbox,
-    ClearDue,
-    ForgetObject,
-    ForgetRow,
-    Prove,
-    WithdrawRow,
-    OweEvent,
-    ClearEvents,
-    WithdrawEvent,
-    PutFragment,
-    DropFragments,
-    MarkFragmentDamaged,
-    ClearFragmentDebt,
-    Promise,
-    DropCollection,
-    OweListing,
-    PutStretch,
-    PutRows,
-    OweRow,
-    CopyRows,
-    PurgeRows,
-    SumSubranges,
-    PackFragment,
-    UpdateChangeLog,
-)
+_KINDS: tuple[Any, ...] = get_args(Mutation)
 _KIND_OF = {kind: number for number, kind in enumerate(_KINDS)}
 _NESTED: dict[type, dict[int, Any]] = {
     PutObject: {2: ObjectRecord},
     AmendObject: {2: ObjectRecord},
+    RestoreObject: {2: ObjectRecord},
     PutRow: {4: Row},
     PutContainer: {2: ContainerRecord},
     PutAccount: {1: AccountRecord},

@@ -6,6 +6,7 @@ from storage.device.transaction import Transaction
 from storage.model.due import DueKind
 from storage.model.fragments import DEBTS_TABLE, REPLACED, FragmentDebt, encode_debt, map_of
 from storage.model.object import (
+    FORWARDED,
     TABLE,
     ObjectRecord,
     State,
@@ -21,6 +22,7 @@ from storage.model.object import (
 )
 from storage.model.seal import pack
 from storage.model.tiers import tier_object_of
+from storage.model.trash import TrashEntry
 from storage.model.versions import (
     SUMMARY,
     directory_key,
@@ -62,6 +64,7 @@ def keep(
 
 def take_in(txn: Transaction, prefix: bytes, record: ObjectRecord) -> None:
     """Add a record that was copied unchanged to the sums, and schedule what is due for it."""
+    take_from_trash(txn, record)
     _sum_up(txn, prefix, record, 1)
     _remind(txn, prefix, record)
 
@@ -126,6 +129,34 @@ def drop_payload(txn: Transaction, prefix: bytes, record: ObjectRecord) -> None:
         remove_file(txn, record.payload_id)
     elif record.location.where == Where.FRAGMENTS:
         owe_fragments(txn, prefix, record, REPLACED)
+
+
+def move_to_trash(
+    txn: Transaction, prefix: bytes, record: ObjectRecord, *, is_replaced: bool
+) -> bool:
+    """Let the trash keep a record that is being removed, with its payload; return whether it does.
+
+    Its fragments, parts and tier object follow once they are found to be unused.
+    """
+    where = record.location.where
+    has_value = record.is_visible and record.write_id != FORWARDED and where != Where.DAMAGED
+    if not (has_value and txn.trash.is_enabled):
+        return False
+    size_bytes = record.stored_size_bytes
+    if where == Where.FRAGMENTS:
+        owe_fragments(txn, prefix, record, REPLACED)
+        size_bytes = 0
+    entry = TrashEntry(
+        record.payload_id, prefix, record.write_id, size_bytes, record, is_replaced=is_replaced
+    )
+    txn.trash.add(txn.batch, entry)
+    return True
+
+
+def take_from_trash(txn: Transaction, record: ObjectRecord) -> None:
+    """Remove the trash's entry of a record that a repair or restore has stored again."""
+    if record.is_visible and record.location.where != Where.DAMAGED:
+        txn.trash.forget(txn.batch, record.payload_id)
 
 
 def owe_fragments(txn: Transaction, prefix: bytes, record: ObjectRecord, reason: bytes) -> None:

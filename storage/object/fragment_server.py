@@ -31,9 +31,11 @@ from storage.model.mutation import (
     PackFragment,
     PutFragment,
     Status,
+    TrashFragments,
 )
 from storage.model.object import fragment_digest, held_key, object_prefix, write_digest
 from storage.model.seal import unpack
+from storage.model.trash import TrashEntry, read_entry
 from storage.object.effects import remove_file
 
 _DAMAGED = b"damaged"
@@ -48,6 +50,7 @@ def put(txn: Transaction, ask: PutFragment) -> Decision:
 
     def effect() -> None:
         txn.keep_file(fragment.file_name, fragment.size_bytes, fragment.seal)
+        txn.trash.forget(txn.batch, fragment.file_name)
         add_entry(txn, fragment)
 
     return Decision(ACCEPTED, effect)
@@ -74,7 +77,7 @@ def add_entry(txn: Transaction, fragment: Fragment) -> None:
     txn.batch.put(TABLE, fragment.key, encode_fragment(fragment))
 
 
-def drop(txn: Transaction, ask: DropFragments) -> Decision:
+def drop(txn: Transaction, ask: DropFragments | TrashFragments) -> Decision:
     """Remove one or all fragments of a write; missing ones count as removed."""
     prefix = object_prefix(ask.policy, ask.name_hash)
     held = read_fragments(txn.batch, prefix, ask.write_id)
@@ -85,11 +88,22 @@ def drop(txn: Transaction, ask: DropFragments) -> Decision:
     def effect() -> None:
         for fragment in held:
             _sum_up(txn, fragment, -1)
+            if isinstance(ask, TrashFragments) and txn.trash.is_enabled and not fragment.is_damaged:
+                txn.trash.add(txn.batch, _trash_entry(fragment, is_replaced=ask.number is not None))
+            else:
+                txn.trash.forget(txn.batch, fragment.file_name)
         for number in numbers:
             txn.delete(TABLE, fragment_key(prefix, ask.write_id, number))
-            remove_file(txn, file_name(ask.write_id, number))
+            name = file_name(ask.write_id, number)
+            if read_entry(txn.batch, name) is None:
+                remove_file(txn, name)
 
     return Decision(ACCEPTED, effect)
+
+
+def _trash_entry(fragment: Fragment, *, is_replaced: bool) -> TrashEntry:
+    identity = fragment.file_name, fragment.prefix, fragment.write_id
+    return TrashEntry(*identity, fragment.layout.archive_bytes, None, fragment, is_replaced)
 
 
 def mark_damaged(txn: Transaction, ask: MarkFragmentDamaged) -> Decision:

@@ -25,6 +25,7 @@ from storage.model.mutation import (
     Outcome,
     PutObject,
     Status,
+    TrashObject,
     WithdrawObject,
 )
 from storage.model.object import (
@@ -40,6 +41,7 @@ from storage.model.object import (
     record_digest,
 )
 from storage.model.timestamp import ZERO
+from storage.model.trash import is_trashed_by, read_entry
 from storage.model.versions import (
     Standing,
     find_behind,
@@ -55,10 +57,12 @@ from storage.object.effects import (
     drop_tier_object,
     keep,
     keep_payload,
+    move_to_trash,
     remove_file,
     replace_payload,
     rewrite,
     take_away,
+    take_from_trash,
 )
 
 _PRESENT = (Where.INLINE, Where.FILE)
@@ -113,13 +117,17 @@ def put(txn: Transaction, ask: PutObject) -> Decision:
 
     def effect() -> None:
         if held is not None:
-            if not keeps_payload:
+            is_garbage = bool(record.system) and is_trashed_by(held, record)
+            is_trashed = is_garbage and move_to_trash(txn, prefix, held, is_replaced=True)
+            if not (keeps_payload or is_trashed):
                 drop_payload(txn, prefix, held)
                 drop_parts(txn, prefix, held, record)
                 drop_tier_object(txn, prefix, held, record)
             take_away(txn, prefix, held, is_listed=not place.is_plain)
         if has_payload:
             keep_payload(txn, record, ask.payload, prefix)
+        if ask.authority not in _FRESH:
+            take_from_trash(txn, record)
         is_listed = ask.null_id is not None or not place.is_plain
         keep(txn, prefix, record, place.standing.head, is_listed=is_listed)
 
@@ -303,6 +311,7 @@ def _accept_again(
     def effect() -> None:
         if not is_kept or is_duplicate:
             keep_payload(txn, record, ask.payload, prefix)
+            take_from_trash(txn, record)
         if merged != held:
             _COMPLETED.reached()
             rewrite(txn, prefix, held, merged)
@@ -342,15 +351,17 @@ def amend(txn: Transaction, ask: AmendObject) -> Decision:
     return Decision(ACCEPTED, lambda: rewrite(txn, prefix, held, changed))
 
 
-def withdraw(txn: Transaction, ask: WithdrawObject) -> Decision:
-    """Remove the record of a failed write; if the device does not hold it, do nothing."""
+def withdraw(txn: Transaction, ask: WithdrawObject | TrashObject) -> Decision:
+    """Remove a record without leaving a tombstone; if the device does not hold it, do nothing."""
     prefix = object_prefix(ask.policy, ask.name_hash)
     held = find_write(txn.batch, prefix, ask.write_id)
     if held is None or held.changed != ask.changed:
         return Decision(ACCEPTED)
 
     def effect() -> None:
-        drop_payload(txn, prefix, held)
+        is_garbage = isinstance(ask, TrashObject)
+        if not (is_garbage and move_to_trash(txn, prefix, held, is_replaced=False)):
+            drop_payload(txn, prefix, held)
         take_away(txn, prefix, held)
 
     return Decision(ACCEPTED, effect)
@@ -383,7 +394,7 @@ def discard_payload(txn: Transaction, ask: DiscardPayload) -> Decision:
     """Remove a published payload file that no record refers to."""
     prefix = object_prefix(ask.policy, ask.name_hash)
     held = find_write(txn.batch, prefix, ask.write_id)
-    if held is not None and held.is_visible:
+    if (held is not None and held.is_visible) or read_entry(txn.batch, ask.write_id) is not None:
         return Decision(ACCEPTED)
     return Decision(ACCEPTED, lambda: remove_file(txn, ask.write_id))
 

@@ -545,6 +545,7 @@ class Engine(Protocol):
         condition: Condition | None = None,
         *,
         bypass_governance: bool = False,
+        marked: Mapping[str, str] | None = None,
     ) -> ObjectRecord:
         """Delete one version or delete marker for good; return its record.
 
@@ -553,6 +554,7 @@ class Engine(Protocol):
             version: a write id or `NULL_VERSION`.
             condition: judged on that version, even if it is a delete marker.
             bypass_governance: whether to ignore a retention of mode GOVERNANCE.
+            marked: system metadata for the tombstone.
 
         Raises:
             VersionMissingError: there is no such version.

@@ -481,6 +481,7 @@ class Store:
         condition: Condition | None = None,
         *,
         bypass_governance: bool = False,
+        marked: Mapping[str, str] | None = None,
     ) -> ObjectRecord:
         require_writable(container)
         if container.is_importing:
@@ -494,6 +495,7 @@ class Store:
             version,
             condition,
             bypass_governance=bypass_governance,
+            marked=marked,
         )
 
     async def expire_object(

@@ -54,6 +54,7 @@ SETTINGS = (
         request_deadline_s=REQUEST_DEADLINE_S,
         upload_memory_bytes_max=2 * 1024 * 1024,  # the fragments of larger payloads are streamed
         reclaim_age_s=RECLAIM_AGE_S,
+        trash_age_s=2 * RECLAIM_AGE_S,  # so that entries outlive the tombstones of their names
         keeper_interval_s=1.0,
         audit_interval_s=10.0,
         replication_interval_s=3.0,

@@ -25,6 +25,7 @@ from storage.model.path import COLLECTION_ID_SIZE_BYTES
 from storage.model.row import Counters, decode_counters, scan_rows
 from storage.model.seal import unpack_body
 from storage.model.sums import Sum, read_sum
+from storage.model.trash import walk_trash
 from storage.model.version_rows import versions_id
 from storage.model.versions import decode_entry, find_fault
 from storage.placement.voters import Placement
@@ -132,7 +133,8 @@ def inspect_packs(cluster: Cluster, device: int) -> None:
         )
         expect(totals.size_bytes == sum(held_bytes), f"{where}: the total of its packs is wrong")
         names = {reference.name for reference in all_references(snapshot)}
-        expect(packed <= names, f"{where}: entries {sorted(packed - names)} without records")
+        orphans = packed - names - {entry.name for entry in walk_trash(snapshot)}
+        expect(not orphans, f"{where}: entries {sorted(orphans)} without records")
         for name in sorted(names - packed):
             is_there = snapshot.get("inline", name) or payloads.path(name) in machine.disk.files
             expect(is_there or may_rot, f"{where}: payload {name.hex()} is gone")
@@ -195,7 +197,9 @@ def _check_payloads(
             waiting.add(payloads.path(record.payload_id))  # the replicator will still use it
     damaged = [one for one in scan_fragments(snapshot, CODED, b"", b"") if one.is_damaged]
     expect(not damaged, f"{where}: fragments {damaged} are still damaged")
-    kept = {key for key, _ in snapshot.scan("inline", b"")}
+    trashed = {entry.name for entry in walk_trash(snapshot)}
+    waiting |= {payloads.locate(name)[0] for name in trashed}
+    kept = {key for key, _ in snapshot.scan("inline", b"")} - (trashed - inline)
     expect(kept == inline, f"{where}: inline payloads {kept ^ inline} without records")
     found = {path for path in machine.disk.files if payloads.root in path.parents}
     expect(files <= found, f"{where}: files {files - found} are gone")

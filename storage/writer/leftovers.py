@@ -17,6 +17,7 @@ from storage.model.fragments import FILE_NAME_SIZE_BYTES, read_fragment
 from storage.model.index import Index
 from storage.model.seal import DamagedError
 from storage.model.timestamp import TIMESTAMP_SIZE_BYTES, milliseconds
+from storage.model.trash import read_entry
 from storage.model.versions import find_write
 
 FOLDERS = 256
@@ -91,10 +92,12 @@ class Leftovers:
         return True
 
     def _is_named(self, prefix: bytes, file_name: bytes, write_id: bytes) -> bool:
-        """Tell whether a record or the table of fragments names the file."""
+        """Tell whether a record, the table of fragments or the trash names the file."""
         with self._index.snapshot() as snapshot:
             if find_place(snapshot, file_name) is not None:
                 return False  # an interrupted repair copied what is in a pack
+            if read_entry(snapshot, file_name) is not None:
+                return True
             if len(file_name) == FILE_NAME_SIZE_BYTES:
                 fragment = read_fragment(snapshot, prefix + file_name)
                 return fragment is not None and not fragment.is_damaged

@@ -39,7 +39,7 @@ from storage.metrics import (
     QUARANTINED,
 )
 from storage.model.activity import DEVICE_RATES
-from storage.model.features import GROWING_INDEXES, PACKS
+from storage.model.features import GROWING_INDEXES, PACKS, TRASH
 from storage.model.index import Index, IndexCorruptedError, IndexFailedError, OpenIndex
 from storage.model.latency import DISK_TIMES
 from storage.settings import StorageSettings
@@ -49,6 +49,7 @@ from storage.writer.leftovers import Leftovers
 from storage.writer.pack_upkeep import PackUpkeep
 from storage.writer.recount import upgrade_sums
 from storage.writer.service import DiskService
+from storage.writer.trash_upkeep import TrashUpkeep
 from storage.writer.writer import Writer
 
 HOUSEKEEPING_INTERVAL_S = 60.0
@@ -163,6 +164,7 @@ def _open_writer(context: RoleContext, folder: DeviceFolder, index: Index) -> Wr
         appender=appender,
     )
     writer.revoked_keys = MasterSecrets(world, context.data, known=cluster).revoked
+    writer.expiry.age_s = settings.trash_age_s
     return writer
 
 
@@ -178,9 +180,11 @@ async def _serve(
     writer = _open_writer(context, folder, index)
     writer.flush()
     service = DiskService(writer, world, QUICK_COMMIT_S)
-    is_active = partial(LocalRecord(world, context.data).is_active, PACKS)
-    upkeep = PackUpkeep(index, writer, service, is_active)
-    leftovers = Leftovers(index, folder.payloads, world, 2 * settings.request_deadline_s)
+    is_active = LocalRecord(world, context.data).is_active
+    upkeep = PackUpkeep(index, writer, service, partial(is_active, PACKS))
+    trash = TrashUpkeep(folder.payloads, writer, service, partial(is_active, TRASH))
+    age_s_min = 2 * settings.request_deadline_s
+    leftovers = Leftovers(index, folder.payloads, world, age_s_min, trash.discard_file)
     sweep = LeftoverSweep(world, folder.root, index, leftovers, settings.audit_interval_s)
 
     index_space = _manage_space(context, folder, index, FileFeature.EXCHANGING not in missing)
@@ -201,11 +205,7 @@ async def _serve(
         }
         context.metrics.gauge(DEVICE_FILLING)[number] = int(not facts["is_filled"])
         try:
-            measured = index.measure() | upkeep.status()
-            if measured.get("events"):
-                with index.snapshot() as snapshot:
-                    if not has_events(snapshot):
-                        measured["events"] = 0  # a drain waits for this
+            measured = _measure(index) | upkeep.status()
             owed[number] = float(measured["outbox"])
             facts |= {} if index_space is None else index_space.report(context)
             return {**facts, **_report_space(context, folder, index, writer), **measured}
@@ -220,6 +220,7 @@ async def _serve(
             nursery.start_soon(_watch_folder, folder, index, device_id)
             nursery.start_soon(follow_held, world.disk, data.volumes, context.index, writer.hold)
             nursery.start_soon(upkeep.run)
+            nursery.start_soon(trash.run)
             nursery.start_soon(_keep_house, writer, index, sweep, context)
             if FileFeature.UNNAMED_FILES in missing:
                 nursery.start_soon(world.threads.run, _delete_unfinished, folder)
@@ -235,6 +236,15 @@ async def _serve(
     finally:
         writer.appender.close()
         index.close()
+
+
+def _measure(index: Index) -> dict[str, int]:
+    measured = index.measure()
+    if measured.get("events"):
+        with index.snapshot() as snapshot:
+            if not has_events(snapshot):
+                return measured | {"events": 0}  # a drain waits for this
+    return measured
 
 
 def _manage_space(

@@ -9,29 +9,20 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import Any
 
 import msgpack
 
-import storage.account.server
-import storage.container.server
-import storage.container.shards
-import storage.container.stretch
 import storage.object.fragment_server
-import storage.object.server
-import storage.object.stretch
-import storage.object.subranges
 from atoll.world import Clock, DiskError, DiskFullError, wall_ms
-from storage.device.events import append_event, remove_events, withdraw_event
 from storage.device.pack_appender import PackAppender
 from storage.device.pack_format import Entry
 from storage.device.payload import PayloadFolder
 from storage.device.space import HEADROOM_BYTES, HEADROOM_RATIO_MAX, RESERVE_FILE, may_use_reserve
-from storage.device.transaction import Decision, Transaction
+from storage.device.transaction import Transaction
+from storage.device.trash import Trash
 from storage.model.account import read_account
 from storage.model.attachments import image_of
 from storage.model.container import read_container
-from storage.model.due import DueKind
 from storage.model.fragments import Fragment
 from storage.model.index import (
     Index,
@@ -45,49 +36,27 @@ from storage.model.mutation import (
     ACCEPTED,
     AmendObject,
     Authority,
-    ClearDue,
-    ClearEvents,
-    ClearFragmentDebt,
-    ClearOutbox,
     CopyRows,
-    DeleteContainer,
-    DiscardPayload,
-    DropCollection,
-    DropFragments,
-    ForgetObject,
-    ForgetRow,
-    MarkDamaged,
-    MarkFragmentDamaged,
     Mutation,
     Outcome,
-    OweEvent,
-    OweListing,
-    OweRow,
     PackFragment,
-    Promise,
-    Prove,
-    PurgeRows,
     PutAccount,
     PutContainer,
     PutFragment,
     PutObject,
-    PutRow,
     PutRows,
     PutStretch,
     Status,
-    SumSubranges,
-    UpdateChangeLog,
-    WithdrawEvent,
-    WithdrawObject,
-    WithdrawRow,
 )
 from storage.model.object import State, is_moved
 from storage.model.reserved import SYSTEM_ACCOUNT, is_uploads
-from storage.model.seal import DamagedError, pack
+from storage.model.seal import DamagedError
 from storage.model.shards import is_shard
-from storage.model.sums import ring_key
 from storage.model.timestamp import DRIFT_MS_MAX
+from storage.model.trash import read_totals
 from storage.writer.compaction import URGENT_LEVEL, Compaction
+from storage.writer.servers import SERVERS
+from storage.writer.trash_expiry import TrashExpiry
 
 SHORT_WRITE_ROOM_BYTES = 1024 * 1024
 DEFERRED_MAX = 256
@@ -95,96 +64,6 @@ SHORT_OF_SPACE_RATIO = 0.04
 URGENT_STEPS_MAX = 128
 URGENT_MS_MAX = 2000
 """How long a batch waits for compaction on a full disk."""
-
-
-def _clear_outbox(txn: Transaction, ask: ClearOutbox) -> Decision:
-    if txn.owed(ask.key) != ask.stamp:
-        return Decision(Outcome(Status.MISSING))
-    return Decision(ACCEPTED, lambda: txn.clear_outbox(ask.key))
-
-
-def _clear_due(txn: Transaction, ask: ClearDue) -> Decision:
-    return Decision(ACCEPTED, lambda: txn.delete("due", ask.key))
-
-
-def _prove(txn: Transaction, ask: Prove) -> Decision:
-    value = pack(ask.key, ask.dates)
-    return Decision(ACCEPTED, lambda: txn.batch.put("ledger", ask.key, value))
-
-
-def _owe_event(txn: Transaction, ask: OweEvent) -> Decision:
-    return Decision(ACCEPTED, lambda: append_event(txn.batch, ask.event))
-
-
-def _clear_events(txn: Transaction, ask: ClearEvents) -> Decision:
-    return Decision(ACCEPTED, lambda: remove_events(txn.batch, ask.numbers))
-
-
-def _withdraw_event(txn: Transaction, ask: WithdrawEvent) -> Decision:
-    return Decision(ACCEPTED, lambda: withdraw_event(txn.batch, ask.event_id))
-
-
-def _update_change_log(txn: Transaction, ask: UpdateChangeLog) -> Decision:
-    return Decision(ACCEPTED, lambda: txn.changes.update(ask.cleared, ask.token, ask.accounts))
-
-
-def _owe_listing(txn: Transaction, ask: OweListing) -> Decision:
-    def effect() -> None:
-        for number in ask.ranges:
-            subject = ring_key(ask.policy) + number.to_bytes(2)
-            txn.remind(0, DueKind.LIST, subject, (ask.policy, number))
-
-    return Decision(ACCEPTED, effect)
-
-
-def _owe_row(txn: Transaction, ask: OweRow) -> Decision:
-    return Decision(ACCEPTED, lambda: txn.batch.put("due", ask.key, pack(ask.key, ask[1:])))
-
-
-def _promise(txn: Transaction, ask: Promise) -> Decision:
-    if txn.is_ahead(ask.ballot):
-        return Decision(Outcome(Status.AHEAD))
-    held = txn.promised(ask.key)
-    if held >= ask.ballot:
-        return Decision(Outcome(Status.PROMISED, held))
-    return Decision(ACCEPTED, lambda: txn.promise(ask.key, ask.ballot, is_deletion=ask.is_deletion))
-
-
-_SERVERS: dict[type, Callable[[Transaction, Any], Decision]] = {
-    PutObject: storage.object.server.put,
-    AmendObject: storage.object.server.amend,
-    WithdrawObject: storage.object.server.withdraw,
-    MarkDamaged: storage.object.server.mark_damaged,
-    DiscardPayload: storage.object.server.discard_payload,
-    ForgetObject: storage.object.server.forget,
-    PutRow: storage.container.server.put_row,
-    ForgetRow: storage.container.server.forget_row,
-    DropCollection: storage.container.server.drop,
-    WithdrawRow: storage.container.server.withdraw_row,
-    PutContainer: storage.container.server.put,
-    DeleteContainer: storage.container.server.delete,
-    PutAccount: storage.account.server.put,
-    ClearOutbox: _clear_outbox,
-    ClearDue: _clear_due,
-    Prove: _prove,
-    OweEvent: _owe_event,
-    OweListing: _owe_listing,
-    OweRow: _owe_row,
-    ClearEvents: _clear_events,
-    WithdrawEvent: _withdraw_event,
-    UpdateChangeLog: _update_change_log,
-    PutFragment: storage.object.fragment_server.put,
-    PackFragment: storage.object.fragment_server.put_packed,
-    DropFragments: storage.object.fragment_server.drop,
-    MarkFragmentDamaged: storage.object.fragment_server.mark_damaged,
-    ClearFragmentDebt: storage.object.fragment_server.clear_debt,
-    Promise: _promise,
-    PutStretch: storage.object.stretch.put,
-    PutRows: storage.container.stretch.put,
-    CopyRows: storage.container.shards.copy,
-    PurgeRows: storage.container.shards.purge,
-    SumSubranges: storage.object.subranges.advance,
-}
 
 
 _GROWING = (PutFragment, PackFragment, PutStretch, PutRows)
@@ -296,6 +175,8 @@ class Writer:
         queuings: the number of batches that queued payloads for conversion.
         has_orphans: whether failed writes have left garbage in packs since `retry_upkeep`.
         revoked_keys: returns the fingerprints of the master keys that new writes must not use.
+        trash: takes nothing until it is enabled.
+        expiry: empties the trash.
     """
 
     def __init__(
@@ -335,6 +216,10 @@ class Writer:
         self._last_room_bytes = payloads.disk.free_bytes(payloads.root)
         with index.snapshot() as snapshot:
             self.appender.recover(snapshot)
+            self.trash = Trash(clock, read_totals(snapshot).clock_ms)
+        self.expiry = TrashExpiry(
+            index, self.trash, self._commit_removals, self._total_bytes, self._available_bytes
+        )
 
     @property
     def is_short_of_space(self) -> bool:
@@ -398,7 +283,7 @@ class Writer:
             self.apply([])
 
     def _room_for(self, groups: Sequence[list[Mutation]]) -> int:
-        """Return the free space. Near the floor, writes wait for compaction instead of failing."""
+        """Return the free space. Near the floor, writes wait until garbage has been removed."""
         room_bytes = self._room_bytes()
         wanted_bytes = self.data_floor_bytes + 3 * self.appender.size_bytes_max
         if room_bytes < wanted_bytes and not all(map(frees_space, groups)):
@@ -406,7 +291,7 @@ class Writer:
             with suppress(DamagedError, DiskError, IndexFullError):  # the upkeep reports them
                 for _ in range(URGENT_STEPS_MAX):
                     is_over = room_bytes >= wanted_bytes or self._now_ms() > until_ms
-                    if is_over or not self.compaction.step(URGENT_LEVEL):
+                    if is_over or not (self.expiry.step() or self.compaction.step(URGENT_LEVEL)):
                         break
                     room_bytes = self._room_bytes()
         return room_bytes
@@ -480,6 +365,11 @@ class Writer:
             raise
         self._room_bytes()
 
+    def _commit_removals(self, change: Callable[[Transaction], object]) -> None:
+        self._make_room(0)
+        self.transact(change)
+        self.removals += 1
+
     def _commit(self, change: Callable[[Transaction], object]) -> None:
         try:
             with self._index.batch() as batch:
@@ -490,6 +380,7 @@ class Writer:
                     self._now_ms(),
                     self._drift_ms_max,
                     self.appender,
+                    self.trash,
                 )
                 self._index_deferred(txn)
                 change(txn)
@@ -525,7 +416,7 @@ class Writer:
             if isinstance(mutation, PutObject) and uses_revoked_key(mutation, self.revoked_keys):
                 return [Outcome(Status.REVOKED)] * len(group)
         try:
-            decisions = [_SERVERS[type(one)](txn, one) for one in group]
+            decisions = [SERVERS[type(one)](txn, one) for one in group]
         except DamagedError:
             return [Outcome(Status.DAMAGED)] * len(group)
         outcomes = [decision.outcome for decision in decisions]
@@ -550,6 +441,9 @@ class Writer:
     def _room_bytes(self) -> int:
         self._last_room_bytes = self._payloads.disk.free_bytes(self._payloads.root)
         return self._last_room_bytes
+
+    def _available_bytes(self) -> int:
+        return self._room_bytes() - self.data_floor_bytes
 
     def _was_cut_short(self, error: IndexFailedError) -> bool:
         """Tell whether a commit failed for lack of room: LMDB reports a short write as I/O error.

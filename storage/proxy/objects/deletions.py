@@ -96,6 +96,7 @@ class Deletions:
         condition: Condition | None = None,
         *,
         bypass_governance: bool = False,
+        marked: Mapping[str, str] | None = None,
     ) -> ObjectRecord:
         """Delete a version; see `storage.proxy.engine.Engine.delete_version`."""
 
@@ -111,6 +112,7 @@ class Deletions:
             judge,
             is_exact=condition is not None,
             authority=Authority.BYPASS if bypass_governance else Authority.CLIENT,
+            marked=marked,
         )
 
     async def expire(
@@ -212,7 +214,7 @@ class Deletions:
         try:
             await self._recorder.store(target, grave, judge if is_exact else None, Versioning.OFF)
         except HasVersionsError:
-            await self._bury(target, NULL_VERSION, judge)
+            await self._bury(target, NULL_VERSION, judge, marked=marked)
 
     async def _is_listed_here(self, target: Target) -> bool:
         """Tell whether this node has a listing row of an object, but no replica of its record.
@@ -241,6 +243,7 @@ class Deletions:
         *,
         is_exact: bool = True,
         authority: Authority = Authority.CLIENT,
+        marked: Mapping[str, str] | None = None,
     ) -> ObjectRecord:
         """Delete a version for good and return its record. The version before it can be seen again.
 
@@ -267,6 +270,7 @@ class Deletions:
             grave = buried(held, timestamp)
             if held.is_null:
                 grave = self._tombstone(target)._replace(created=timestamp, changed=timestamp)
+            grave.system.update(marked or {})
             if ballot is not None:
                 grave.system[LINEAGE] = lineage_after(held, timestamp)
             grave = dated(grave, grave.created, self._clock.told(timestamp))

@@ -107,6 +107,14 @@ MUTATIONS: dict[type, st.SearchStrategy[Any]] = {
     mutation.UpdateChangeLog: st.builds(
         mutation.UpdateChangeLog, st.tuples(BYTES), st.none() | BYTES, st.just(("AUTH_a",))
     ),
+    mutation.TrashObject: st.builds(mutation.TrashObject, NUMBERS, BYTES, BYTES, BYTES),
+    mutation.TrashFragments: st.builds(
+        mutation.TrashFragments, NUMBERS, BYTES, BYTES, st.none() | NUMBERS
+    ),
+    mutation.RestoreObject: st.builds(
+        mutation.RestoreObject, NUMBERS, BYTES, OBJECTS, st.booleans()
+    ),
+    mutation.RestoreFragment: st.builds(mutation.RestoreFragment, BYTES),
 }
 
 

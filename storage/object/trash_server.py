@@ -1,0 +1,94 @@
+"""Takes entries out of a device's trash: back into use, or away for good."""
+
+from __future__ import annotations
+
+from atoll.branch import Branch
+from atoll.world import DiskError
+from storage.device.packed_snapshot import PackedSnapshot, read_inline
+from storage.device.references import find_reference
+from storage.device.transaction import Decision, Transaction
+from storage.model.fragments import read_fragment
+from storage.model.mutation import (
+    ACCEPTED,
+    Authority,
+    Outcome,
+    PutFragment,
+    PutObject,
+    RestoreFragment,
+    RestoreObject,
+    Status,
+)
+from storage.model.object import Where, object_prefix
+from storage.model.trash import TrashEntry, is_trashed_by, read_entry
+from storage.model.versions import find_version
+from storage.object import fragment_server, server
+from storage.object.effects import drop_payload, remove_file, take_away
+
+_MISSING = Decision(Outcome(Status.MISSING))
+_PURGED = Branch("trash: an entry was deleted for good")
+
+
+def restore_object(txn: Transaction, ask: RestoreObject) -> Decision:
+    """Store a record again as a repair would, so that it replaces nothing newer."""
+    prefix, record = object_prefix(ask.policy, ask.name_hash), ask.record
+    held = find_version(txn.batch, prefix, record.version_id)
+    if held is None or record.is_null or not is_trashed_by(record, held):
+        return _put_back(txn, prefix, ask)
+
+    # The tombstone of a version with its own id outranks that version at any timestamp.
+    def effect() -> None:
+        take_away(txn, prefix, held)
+        if put_back := _put_back(txn, prefix, ask).effect:
+            put_back()
+
+    return Decision(ACCEPTED, effect)
+
+
+def _put_back(txn: Transaction, prefix: bytes, ask: RestoreObject) -> Decision:
+    entry = read_entry(txn.batch, ask.record.payload_id)
+    if entry is None or entry.record is None or entry.prefix != prefix:
+        return _MISSING
+    record = ask.record._replace(location=entry.record.location)
+    payload: bytes | None = b""
+    if record.location.where == Where.INLINE:
+        try:
+            payload = read_inline(PackedSnapshot(txn.batch, txn.payloads), entry.name)
+        except DiskError:
+            payload = None
+    if payload is None:
+        return _MISSING
+    null_id = b"" if ask.is_listed else None
+    put = PutObject(
+        ask.policy, ask.name_hash, record, payload, null_id=null_id, authority=Authority.MAJORITY
+    )
+    return _counted(txn, server.put(txn, put))
+
+
+def restore_fragment(txn: Transaction, ask: RestoreFragment) -> Decision:
+    """Add the entry of a trashed fragment again."""
+    entry = read_entry(txn.batch, ask.name)
+    if entry is None or entry.fragment is None or read_fragment(txn.batch, entry.fragment.key):
+        return _MISSING
+    return _counted(txn, fragment_server.put(txn, PutFragment(entry.fragment)))
+
+
+def _counted(txn: Transaction, decision: Decision) -> Decision:
+    def effect() -> None:
+        if decision.effect is not None:
+            decision.effect()
+            txn.trash.count_restore(txn.batch)
+
+    return Decision(decision.outcome, effect)
+
+
+def purge(txn: Transaction, entry: TrashEntry) -> None:
+    """Delete an entry, and its payload unless a write that was sent again uses it now."""
+    _PURGED.reached()
+    txn.trash.forget(txn.batch, entry.name)
+    description = {"place": entry.prefix.hex(), "write": entry.write_id.hex()}
+    if find_reference(txn.batch, entry.name, description) is not None:
+        return
+    if entry.record is None:
+        remove_file(txn, entry.name)
+    elif entry.record.location.where != Where.FRAGMENTS:
+        drop_payload(txn, entry.prefix, entry.record)
