@@ -43,9 +43,13 @@ def to_trash(mutation: WithdrawObject | DropFragments) -> TrashObject | TrashFra
     return TrashFragments(*mutation)
 
 
-def inferred(write_id: bytes) -> dict[str, str]:
-    """Return the system metadata of a tombstone that sends this write to the trash."""
-    return {_INFERRED: write_id.hex()}
+def inferred(write_id: bytes | None) -> dict[str, str]:
+    """Return the system metadata of a tombstone that sends a write to the trash.
+
+    Args:
+        write_id: None if the name can have only one write.
+    """
+    return {_INFERRED: (write_id or b"").hex()}
 
 
 def is_inferred(record: ObjectRecord) -> bool:
@@ -55,7 +59,7 @@ def is_inferred(record: ObjectRecord) -> bool:
 
 def is_trashed_by(record: ObjectRecord, successor: ObjectRecord) -> bool:
     """Return whether the successor is an inferred deletion of exactly this write."""
-    return is_inferred(successor) and successor.system[_INFERRED] == record.write_id.hex()
+    return is_inferred(successor) and successor.system[_INFERRED] in ("", record.write_id.hex())
 
 
 class TrashEntry(NamedTuple):
