@@ -154,7 +154,8 @@ class ContainerMover:
         else:
             for one in last:
                 await self._clear(one)
-            await self._note_move(last, lambda _: None)
+            # The bucket ends last: it may then be replaced, and only it names the hidden ones.
+            await self._note_move(last[::-1], lambda _: None)
         return True
 
     async def _fence(self, order: Order, containers: list[ContainerRecord]) -> None:
@@ -167,15 +168,18 @@ class ContainerMover:
 
     async def _left(self, order: Order) -> list[ContainerRecord]:
         """Return the containers of an order that have not finished the move."""
-        name = order.container
-        found = [
-            await self._store.container(order.account, one)
-            for one in (name, uploads_of(name), parts_of(name))
-        ]
+        name_hash = self._store.hasher(order.account, order.container)
+        bucket = await self._store.records.containers.newest(name_hash)
+        if bucket is None:
+            return []
+        hidden = uploads_of(bucket), parts_of(bucket)
+        found = [bucket, *[await self._store.container(order.account, name) for name in hidden]]
         return [
             one
             for one in found
-            if one is not None and (one.move is not None or one.policy != order.policy)
+            if one is not None
+            and one.alive
+            and (one.move is not None or one.policy != order.policy)
         ]
 
     async def _note_move(

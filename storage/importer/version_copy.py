@@ -87,7 +87,7 @@ class VersionCopy:
         upload_id = due.hex() + world.random.randbytes(16).hex()
         with self.request():
             bucket = await self.container()
-            await ensure_container(self.store, bucket.account, parts_of(bucket.name), bucket.policy)
+            await ensure_container(self.store, bucket.account, parts_of(bucket), bucket.policy)
         try:
             with trio.move_on_after(allowed_s) as patience:
                 manifest = await copy_parts(upload_id)
@@ -116,7 +116,7 @@ class VersionCopy:
         record = self.record
         with suppress(StoreError):  # the sweeper removes what is left
             prefix = upload_prefix(record.name, upload_id)
-            await Parts(self.store).discard(record.account, record.container, prefix)
+            await Parts(self.store).discard(await self.container(), prefix)
 
     def _graft(self, container: ContainerRecord) -> Graft:
         record, guard = self.record, None if self.guard is None else partial(self.guard, container)

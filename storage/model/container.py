@@ -30,6 +30,9 @@ IMPORT: Final = "x-s3-import"
 """In a container's metadata: the import that it belongs to; see `storage.importer.links`."""
 READ_ONLY: Final = "x-atoll-read-only"
 """In a container's metadata: clients write it at another site; see `storage.model.sites`."""
+NAMING: Final = "x-atoll-naming"
+"""In a bucket's metadata, from its creation on: the version of its hidden containers' names."""
+NAMING_BY_ID: Final = "2"
 UNSURE: Final = "x-atoll-unsure"
 """In the metadata of a record that no majority confirmed. No write may rely on such a record."""
 
@@ -103,6 +106,11 @@ class ContainerRecord(NamedTuple):
         return ZERO if held is None else held[1]
 
     @property
+    def naming_id(self) -> str:
+        """Its id as it appears in the names of its hidden containers; empty if they have none."""
+        return self.id.hex() if NAMING in self.metadata else ""
+
+    @property
     def move(self) -> Move | None:
         """The container's move to another storage policy, if there is one."""
         held = self.metadata.get(MOVE)
@@ -160,8 +168,10 @@ class ContainerRecord(NamedTuple):
 
     @property
     def values(self) -> dict[str, str]:
-        """The metadata without removed names."""
-        return visible(self.metadata)
+        """The metadata without removed names, and without `NAMING`, which must never be copied."""
+        values = visible(self.metadata)
+        values.pop(NAMING, None)
+        return values
 
     def is_same_generation(self, other: ContainerRecord) -> bool:
         """Return whether another record is of this container, not of an earlier or later one."""

@@ -85,6 +85,8 @@ SITE_MARKS = ReleaseFeature("site-marks", "0.5.0", Scope.CLUSTER, "checks for re
 """The site's record has the fields of `storage.sites.marks`, and workers serve the call `mark`."""
 TRASH = ReleaseFeature("trash", "0.5.0", Scope.CLUSTER, "restores from the trash")
 """Devices keep what `storage.model.trash` describes, and take its mutations and reads."""
+BUCKET_IDS = ReleaseFeature("bucket-ids", "0.5.0", Scope.CLUSTER, "hidden containers by bucket id")
+"""The node obeys `storage.model.container.NAMING`."""
 
 FEATURES = declared_in(globals())  # declare features above this line
 CLUSTER_FEATURES = tuple(one for one in FEATURES if one.scope is Scope.CLUSTER)

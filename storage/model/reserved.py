@@ -2,12 +2,16 @@
 
 Such containers are not listed in their account and not counted among its containers. Their contents
 count in the account's bytes. Tier objects and the parts of multipart objects count in their bucket.
+
+A bucket's hidden containers are named `prefix bucket NUL id`. Those of a bucket that was created
+before the feature `BUCKET_IDS` lack the id, so all such buckets of one name share them.
 """
 
 from __future__ import annotations
 
 from typing import Final
 
+from storage.model.container import ContainerRecord
 from storage.model.path import RESERVED_PREFIX
 
 SYSTEM_ACCOUNT: Final = "\0atoll"
@@ -66,6 +70,9 @@ VOLUME_SEGMENTS: Final = "volume-segments"
 
 TIERS: Final = "\0tier\0"
 """The prefix of all containers of tier objects."""
+_UPLOADS: Final = "\0uploads\0"
+_PARTS: Final = "\0parts\0"
+_CONFIGURATION: Final = "\0config\0"
 
 
 def is_reserved(name: str) -> bool:
@@ -82,52 +89,82 @@ def holds_user_data(account: str, container: str) -> bool:
     return not is_hidden and account not in (SYSTEM_ACCOUNT, CONTROL_ACCOUNT)
 
 
-def uploads_of(container: str) -> str:
+def uploads_of(bucket: ContainerRecord) -> str:
     """Return the container of a bucket's open multipart uploads."""
-    return f"\0uploads\0{container}"
+    return _name(_UPLOADS, bucket.name, bucket.naming_id)
+
+
+def parts_of(bucket: ContainerRecord) -> str:
+    """Return the container of the parts of a bucket's multipart objects."""
+    return parts_name(bucket.name, bucket.naming_id)
+
+
+def configuration_of(bucket: ContainerRecord) -> str:
+    """Return the container of a bucket's configuration documents."""
+    return _name(_CONFIGURATION, bucket.name, bucket.naming_id)
+
+
+def tier_of(bucket: ContainerRecord, policy: int) -> str:
+    """Return the container of a bucket's payloads in another policy; see `storage.model.tiers`."""
+    return tier_name(bucket.name, bucket.naming_id, policy)
+
+
+def hidden_of(bucket: ContainerRecord) -> tuple[str, ...]:
+    """Return a bucket's hidden containers, except those of its tier objects."""
+    return uploads_of(bucket), parts_of(bucket), configuration_of(bucket)
+
+
+def parts_name(bucket: str, naming_id: str) -> str:
+    """Return what `parts_of` does, for a caller that has no record of the bucket."""
+    return _name(_PARTS, bucket, naming_id)
+
+
+def tier_name(bucket: str, naming_id: str, policy: int) -> str:
+    """Return what `tier_of` does, for a caller that has no record of the bucket."""
+    return _name(f"{TIERS}{policy}\0", bucket, naming_id)
+
+
+def _name(prefix: str, bucket: str, naming_id: str) -> str:
+    return f"{prefix}{bucket}\0{naming_id}" if naming_id else prefix + bucket
 
 
 def is_uploads(container: str) -> bool:
     """Tell whether a container holds a bucket's open multipart uploads."""
-    return container.startswith(uploads_of(""))
+    return container.startswith(_UPLOADS)
 
 
-def parts_of(container: str) -> str:
-    """Return the container of the parts of a bucket's multipart objects."""
-    return f"\0parts\0{container}"
+def is_configuration(container: str) -> bool:
+    """Tell whether a container holds a bucket's configuration documents."""
+    return container.startswith(_CONFIGURATION)
 
 
-def bucket_of_parts(container: str) -> str:
-    """Return the bucket that a container of parts belongs to; empty for any other container."""
-    start = parts_of("")
-    return container[len(start) :] if container.startswith(start) else ""
+def is_hidden_of(container: str, bucket: ContainerRecord) -> bool:
+    """Tell whether a bucket uses a hidden container, as opposed to another bucket of its name."""
+    return parse_hidden(container) == (bucket.name, bucket.naming_id)
 
 
-def tier_of(container: str, policy: int) -> str:
-    """Return the container of a bucket's payloads in another policy; see `storage.model.tiers`."""
-    return f"{TIERS}{policy}\0{container}"
-
-
-def bucket_of_payloads(container: str) -> str:
-    """Return the bucket that a container of parts or tier objects belongs to; otherwise empty."""
+def parse_hidden(container: str) -> tuple[str, str]:
+    """Return the name and `naming_id` of a hidden container's bucket; both empty for any other."""
     if container.startswith(TIERS):
-        return container[len(TIERS) :].partition("\0")[2]
-    return bucket_of_parts(container)
-
-
-def configuration_of(container: str) -> str:
-    """Return the container of a bucket's configuration documents."""
-    return f"\0config\0{container}"
-
-
-def hidden_of(container: str) -> tuple[str, ...]:
-    """Return all hidden containers of a bucket, which are deleted with it."""
-    return uploads_of(container), parts_of(container), configuration_of(container)
+        rest = container.split("\0", 3)[3]
+    elif container.startswith((_UPLOADS, _PARTS, _CONFIGURATION)):
+        rest = container.split("\0", 2)[2]
+    else:
+        return "", ""
+    bucket, _, naming_id = rest.rpartition("\0")
+    return (bucket, naming_id) if bucket else (rest, "")
 
 
 def bucket_of_hidden(container: str) -> str:
     """Return the bucket that a hidden container or a tier belongs to; empty for any other."""
-    for prefix in hidden_of(""):
-        if container.startswith(prefix):
-            return container[len(prefix) :]
-    return bucket_of_payloads(container)
+    return parse_hidden(container)[0]
+
+
+def bucket_of_parts(container: str) -> str:
+    """Return the bucket that a container of parts belongs to; empty for any other container."""
+    return bucket_of_hidden(container) if container.startswith(_PARTS) else ""
+
+
+def bucket_of_payloads(container: str) -> str:
+    """Return the bucket that a container of parts or tier objects belongs to; otherwise empty."""
+    return bucket_of_hidden(container) if container.startswith((_PARTS, TIERS)) else ""

@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 
 from blake3 import blake3
 
+from storage.model.container import ContainerRecord
 from storage.model.object import (
     FRAGMENTS,
     PAYLOAD,
@@ -21,7 +22,13 @@ from storage.model.object import (
     Where,
 )
 from storage.model.policies import Policies
-from storage.model.reserved import bucket_of_parts, parts_of, tier_of
+from storage.model.reserved import (
+    bucket_of_parts,
+    parse_hidden,
+    parts_name,
+    tier_name,
+    tier_of,
+)
 
 COMMIT_S_MAX: Final = 300.0
 """How long after a tier object was stored its writer may try to store a record that points to it.
@@ -42,6 +49,7 @@ class TierObject(NamedTuple):
         owner_container: the container of the record that may point to it: a bucket, or its parts.
         owner_name: the name of that record.
         owner_version: the version id of that record.
+        naming_id: see `ContainerRecord.naming_id` of the bucket.
     """
 
     policy: int
@@ -49,11 +57,18 @@ class TierObject(NamedTuple):
     owner_container: str
     owner_name: str
     owner_version: bytes
+    naming_id: str = ""
+
+    @property
+    def stored_fields(self) -> tuple[object, ...]:
+        """Its fields without an empty `naming_id`, which older releases could not read."""
+        return self[:6] if self.naming_id else self[:5]
 
     @property
     def container(self) -> str:
         """The name of its hidden container."""
-        return tier_of(bucket_of_parts(self.owner_container) or self.owner_container, self.policy)
+        bucket = bucket_of_parts(self.owner_container) or self.owner_container
+        return tier_name(bucket, self.naming_id, self.policy)
 
     @property
     def name(self) -> str:
@@ -64,7 +79,8 @@ class TierObject(NamedTuple):
     @property
     def pointer(self) -> str:
         """The value of `TIER` in a record that points to it."""
-        return f"{self.policy}:{self.id}"
+        pointer = f"{self.policy}:{self.id}"
+        return f"{pointer}:{self.naming_id}" if self.naming_id else pointer
 
     def is_used_by(self, record: ObjectRecord | None) -> bool:
         """Tell whether a record points to it."""
@@ -76,19 +92,31 @@ def tier_object_of(record: ObjectRecord) -> TierObject | None:
     pointer = record.system.get(TIER)
     if pointer is None:
         return None
-    policy, _, tier_id = pointer.partition(":")
-    return TierObject(int(policy), tier_id, record.container, record.name, record.version_id)
+    policy, _, rest = pointer.partition(":")
+    tier_id, _, naming_id = rest.partition(":")
+    return TierObject(
+        int(policy), tier_id, record.container, record.name, record.version_id, naming_id
+    )
 
 
-def parse_tier_object(bucket: str, policy: int, name: str) -> TierObject:
-    """Return the tier object that has a name in one of a bucket's hidden containers."""
+def new_tier_object(
+    container: ContainerRecord, record: ObjectRecord, policy: int, now: bytes
+) -> TierObject:
+    """Return a tier object for a record of a bucket, or of its container of parts."""
+    naming_id = container.naming_id or parse_hidden(container.name)[1]
+    return TierObject(policy, now.hex(), container.name, record.name, record.version_id, naming_id)
+
+
+def parse_tier_object(tier: ContainerRecord, name: str) -> TierObject:
+    """Return the tier object that has a name in a container of tier objects."""
+    bucket, naming_id = parse_hidden(tier.name)
     owner_name, _, rest = name.rpartition("\0")
     kind, version, tier_id = rest.split("/")
-    container = parts_of(bucket) if kind == _PART else bucket
-    return TierObject(policy, tier_id, container, owner_name, bytes.fromhex(version))
+    owner = parts_name(bucket, naming_id) if kind == _PART else bucket
+    return TierObject(tier.policy, tier_id, owner, owner_name, bytes.fromhex(version), naming_id)
 
 
-def tiers_of(bucket: str, policies: Policies) -> dict[int, str]:
+def tiers_of(bucket: ContainerRecord, policies: Policies) -> dict[int, str]:
     """Return the containers of tier objects that a bucket may have, by policy."""
     if not policies.has_tiers:
         return {}

@@ -188,7 +188,7 @@ def drop_tier_object(
     """Schedule the removal of a record's tier object, unless its successor points to it."""
     target = tier_object_of(old)
     if target is not None and not target.is_used_by(successor):
-        names = (old.account, successor.changed, *target)
+        names = (old.account, successor.changed, *target.stored_fields)
         txn.reclaim_unread(DueKind.RECLAIM_TIER, prefix + old.payload_id, successor.changed, names)
 
 

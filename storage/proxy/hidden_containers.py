@@ -1,9 +1,9 @@
 """Deletes the hidden containers of a deleted bucket: uploads, parts, documents and tier objects.
 
-They are named after the bucket, so a later bucket of the same name uses them too, and it may be
+If their names lack the bucket's id, a later bucket of the same name may use them too, and it may be
 created between any two steps here. So nothing is deleted unless it was seen *before* a majority
-confirmed that the bucket does not exist. What a later bucket finds of an earlier one is harmless:
-no record of its own refers to it, and the sweeper removes it.
+confirmed that no bucket uses the container. What a later bucket finds of an earlier one is
+harmless: no record of its own refers to it, and the sweeper removes it.
 """
 
 from __future__ import annotations
@@ -21,7 +21,12 @@ from storage.model.errors import (
     ContainerNotEmptyError,
 )
 from storage.model.listing import Query
-from storage.model.reserved import configuration_of, hidden_of
+from storage.model.reserved import (
+    bucket_of_hidden,
+    hidden_of,
+    is_configuration,
+    is_hidden_of,
+)
 from storage.model.tiers import tiers_of
 from storage.proxy.engine import Engine
 from storage.proxy.multipart.parts import Parts
@@ -30,16 +35,26 @@ from storage.proxy.system_containers import delete_if_unchanged
 _PAGE: Final = 1000
 
 
-async def purge_bucket(engine: Engine, account: str, bucket: str) -> int:
+async def find_owner(engine: Engine, account: str, hidden: str) -> ContainerRecord | None:
+    """Return the bucket that uses a hidden container, as a majority has it; None if it is gone."""
+    bucket = await engine.container(account, bucket_of_hidden(hidden))
+    return bucket if bucket is not None and is_hidden_of(hidden, bucket) else None
+
+
+async def purge_bucket(engine: Engine, bucket: ContainerRecord) -> int:
     """Delete what a deleted bucket left behind; return the number of deleted objects.
 
-    It stops as soon as a bucket of this name exists. On cancel: some are deleted.
+    On cancel: some are deleted.
     """
     names = (*hidden_of(bucket), *tiers_of(bucket, engine.policies).values())
-    return sum(await gather(partial(_purge, engine, account, bucket), names))
+    return sum(await gather(partial(purge_hidden, engine, bucket.account), names))
 
 
-async def _purge(engine: Engine, account: str, bucket: str, name: str) -> int:
+async def purge_hidden(engine: Engine, account: str, name: str) -> int:
+    """Delete a hidden container unless a bucket uses it; return the number of deleted objects.
+
+    On cancel: some are deleted.
+    """
     container = await engine.container(account, name)
     if container is None:
         return 0
@@ -47,9 +62,9 @@ async def _purge(engine: Engine, account: str, bucket: str, name: str) -> int:
     while True:
         names = [one.name for one in await engine.list_objects(container, Query(_PAGE, marker))]
         # Only documents reuse their names. All other objects have a random part in theirs.
-        is_reused = name == configuration_of(bucket)
+        is_reused = is_configuration(name)
         writes = await _write_ids(engine, container, names) if is_reused else {}
-        if await engine.container(account, bucket) is not None:
+        if await find_owner(engine, account, name) is not None:
             return deleted
         if not names:
             break

@@ -16,7 +16,7 @@ from atoll.world import World
 from storage.model.account import AccountRecord
 from storage.model.container import ContainerRecord
 from storage.model.errors import ContainerNotEmptyError, StoreError, UnavailableError
-from storage.model.features import PACKS
+from storage.model.features import BUCKET_IDS, PACKS
 from storage.model.listing import Entry, Query
 from storage.model.object import FRAGMENTS, NULL_VERSION, PAYLOAD, STORED_SIZE, TIER, ObjectRecord
 from storage.model.path import PathHasher
@@ -203,7 +203,9 @@ class Store:
         await self.accounts.ensure(account)
         if policy is None:
             policy = self.policies.default.number
-        return await self.containers.create(account, container, values, policy)
+        is_bucket = not is_reserved(account) and not is_reserved(container)
+        by_id = is_bucket and self.features.is_active(BUCKET_IDS)
+        return await self.containers.create(account, container, values, policy, names_by_id=by_id)
 
     async def update_container(
         self,

@@ -20,7 +20,6 @@ from storage.model.index import Index, IndexFailedError
 from storage.model.listing import Query
 from storage.model.reserved import (
     bucket_of_hidden,
-    bucket_of_payloads,
     configuration_of,
     parts_of,
     uploads_of,
@@ -29,7 +28,7 @@ from storage.model.seal import DamagedError
 from storage.model.tiers import COMMIT_S_MAX, parse_tier_object
 from storage.model.timestamp import seconds
 from storage.placement.voters import Placement
-from storage.proxy.hidden_containers import purge_bucket
+from storage.proxy.hidden_containers import find_owner, purge_hidden
 from storage.proxy.multipart.part_reclaim import PartReclaimer
 from storage.proxy.multipart.parts import Parts, initiated_ms, upload_of
 from storage.proxy.multipart.uploads import Uploads
@@ -100,15 +99,14 @@ class PartSweeper:
         return 0
 
     async def _sweep(self, container: ContainerRecord) -> int:
-        account, name = container.account, bucket_of_hidden(container.name)
-        bucket = await self._store.container(account, name)
+        bucket = await find_owner(self._store, container.account, container.name)
         if bucket is None:
-            return await purge_bucket(self._store, account, name)
-        if self._is_idle or container.name == configuration_of(name):
+            return await purge_hidden(self._store, container.account, container.name)
+        if self._is_idle or container.name == configuration_of(bucket):
             return 0
-        if container.name == parts_of(name):
+        if container.name == parts_of(bucket):
             removed, is_done = await self._sweep_parts(container, bucket)
-        elif container.name == uploads_of(name):
+        elif container.name == uploads_of(bucket):
             removed, is_done = await self._sweep_uploads(container, bucket)
         else:
             removed, is_done = await self._sweep_tier(container)
@@ -149,7 +147,7 @@ class PartSweeper:
 
     async def _sweep_tier(self, container: ContainerRecord) -> tuple[int, bool]:
         """Remove tier objects that no record points to."""
-        account, bucket = container.account, bucket_of_payloads(container.name)
+        account = container.account
         if await self._store.container(account, container.name) is None:
             return 0, True  # a crash left its record on a minority, or it was deleted
         query = Query(TIER_OBJECTS_PER_ROUND, self._marker)
@@ -160,7 +158,7 @@ class PartSweeper:
             self._marker = name
             if row is not None and time.is_older(seconds(row.timestamp), self._tier_age_s_min):
                 with isolate_object(container, name) as attempt:
-                    target = parse_tier_object(bucket, container.policy, name)
+                    target = parse_tier_object(container, name)
                     removed += await self._store.tiers.reclaim(account, target)
                 self._has_failed |= attempt.has_failed
         return removed, len(entries) < TIER_OBJECTS_PER_ROUND

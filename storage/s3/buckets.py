@@ -16,8 +16,10 @@ from storage.model.errors import (
     ContainerMissingError,
     ContainerNotEmptyError,
 )
+from storage.model.features import BUCKET_IDS
 from storage.model.listing import Entry, Query
-from storage.proxy.hidden_containers import purge_bucket
+from storage.model.reserved import parts_name
+from storage.proxy.hidden_containers import purge_bucket, purge_hidden
 from storage.s3.access.acl import ACL
 from storage.s3.access.authorization import Resource
 from storage.s3.access.condition_keys import LOCATION, bucket_tag_keys
@@ -179,8 +181,9 @@ class Buckets:
             return False
         if await self._names.is_others(name, identity.account):
             raise S3Error("BucketAlreadyExists", BucketName=name)
-        if held is None:  # an earlier bucket's hidden containers may have another storage policy
-            await purge_bucket(self._engine, identity.account, name)
+        if held is None and not self._engine.features.is_active(BUCKET_IDS):
+            # It would inherit the container of an earlier bucket's parts, and so their policy.
+            await purge_hidden(self._engine, identity.account, parts_name(name, ""))
         created = await self._make(identity.account, name, values, policy)
         try:
             await self._names.take(name, identity.account, identity.user)
@@ -269,7 +272,7 @@ class Buckets:
         except ContainerNotEmptyError:
             refuse_forced_deletion(request)
             raise
-        await purge_bucket(self._engine, record.account, record.name)
+        await purge_bucket(self._engine, record)
         if claim is not None:
             await self._names.release(record.name, claim)
         return Response(204)

@@ -107,9 +107,7 @@ class Configurations:
             ContainerMissingError: the bucket was deleted meanwhile.
         """
         require_writable(bucket)
-        container = await ensure_container(
-            self._engine, bucket.account, configuration_of(bucket.name)
-        )
+        container = await ensure_container(self._engine, bucket.account, configuration_of(bucket))
         record = await self._engine.put_object(
             container,
             kind,
@@ -134,7 +132,7 @@ class Configurations:
         if not pointer_of(bucket, kind):
             return  # a stored document would be that of an earlier bucket
         for _ in range(LOOKS_MAX):
-            container = await self._engine.container(bucket.account, configuration_of(bucket.name))
+            container = await self._engine.container(bucket.account, configuration_of(bucket))
             former = None if container is None else await self._engine.object(container, kind)
             data = await self._read(bucket, kind, pointer_of(bucket, kind))
             if container is None or former is None or data is None:
@@ -168,7 +166,7 @@ class Configurations:
         kind, pointers = document.name, (document.write_id.hex(), "")
 
         def is_unchanged(current: ContainerRecord) -> bool:
-            return pointer_of(current, kind) in pointers
+            return bucket.is_same_generation(current) and pointer_of(current, kind) in pointers
 
         try:
             await self._engine.update_container(
@@ -181,7 +179,9 @@ class Configurations:
 
     async def _point(self, bucket: ContainerRecord, kind: str, document: ObjectRecord) -> None:
         pointer = {POINTER + kind: document.write_id.hex()}
-        await self._engine.update_container(bucket.account, bucket.name, pointer)
+        await self._engine.update_container(
+            bucket.account, bucket.name, pointer, bucket.is_same_generation
+        )
 
     async def delete(self, bucket: ContainerRecord, kind: str) -> bool:
         """Delete a document; return whether there was one.
@@ -194,8 +194,10 @@ class Configurations:
             if self._engine.has_replicas(bucket):
                 await run_out()  # another request may have deleted it just now
             return False
-        await self._engine.update_container(bucket.account, bucket.name, {POINTER + kind: ""})
-        container = await self._engine.container(bucket.account, configuration_of(bucket.name))
+        await self._engine.update_container(
+            bucket.account, bucket.name, {POINTER + kind: ""}, bucket.is_same_generation
+        )
+        container = await self._engine.container(bucket.account, configuration_of(bucket))
         if container is not None:
             await delete_if_unchanged(self._engine, container, kind, bytes.fromhex(pointer))
         return True
@@ -208,7 +210,7 @@ class Configurations:
         before doing so.
         """
         for _ in range(LOOKS_MAX):
-            container = await self._engine.container(bucket.account, configuration_of(bucket.name))
+            container = await self._engine.container(bucket.account, configuration_of(bucket))
             found = None if container is None else await self._engine.get_object(container, kind)
             if found is None:
                 return None

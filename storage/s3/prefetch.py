@@ -100,7 +100,7 @@ class Prefetcher:
             return [partial(self._read, request, account, bucket.name, request.key)]
         names = [bucket.name]
         if operation in _MULTIPART:
-            names += [uploads_of(bucket.name), parts_of(bucket.name)]
+            names += [uploads_of(bucket), parts_of(bucket)]
         reads: list[Call] = [partial(self._engine.request_container, account, one) for one in names]
         if request.method in _WRITES:
             reads.append(partial(self._engine.request_account, account))
@@ -108,7 +108,7 @@ class Prefetcher:
             reads.append(partial(self._engine.prefetch_versions, bucket, request.key))
         if operation in _ON_UPLOAD:
             name = upload_name(request.key, request.parameters.text("uploadId"))
-            reads.append(partial(self._read, request, account, uploads_of(bucket.name), name))
+            reads.append(partial(self._read, request, account, uploads_of(bucket), name))
         return reads
 
     async def _read(self, request: Request, account: str, container: str, name: str) -> None:

@@ -142,7 +142,7 @@ async def _used(store: Store, name: str) -> set[tuple[str, str]]:
 async def _stored(store: Store, name: str) -> set[tuple[str, str]]:
     """Return container and name of a container's tier objects."""
     stored: set[tuple[str, str]] = set()
-    for hidden in tiers_of(name, store.policies).values():
+    for hidden in tiers_of(await _container(store, name), store.policies).values():
         tier = await store.container(ACCOUNT, hidden)
         entries = [] if tier is None else await store.list_objects(tier, Query())
         stored |= {(hidden, one.name) for one in entries}

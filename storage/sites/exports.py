@@ -15,10 +15,11 @@ from storage.model.event import WATCHED
 from storage.model.imports import IMPORTED, import_salt
 from storage.model.listing import Query
 from storage.model.object import LOCATION_FIELD, STORED_SIZE, ObjectRecord
-from storage.model.reserved import SYSTEM_ACCOUNT
+from storage.model.reserved import SYSTEM_ACCOUNT, bucket_of_parts, parts_name, parts_of
 from storage.model.sites import KEY_CONTAINERS, Subject, is_followed, is_selected
 from storage.model.timestamp import TIMESTAMP_SIZE_BYTES, ZERO
 from storage.model.version_rows import VersionQuery
+from storage.proxy.manifest import Manifest
 from storage.s3.configuration import POINTER, Configurations
 from storage.s3.errors import S3Error
 from storage.sites.change_feed import ChangeFeed
@@ -45,6 +46,12 @@ class BucketState(NamedTuple):
 def payload_size(record: ObjectRecord) -> int:
     """Return the number of a version's stored bytes, in whichever tier they are."""
     return int(record.system.get(STORED_SIZE, record.manifest_size_bytes or record.size_bytes))
+
+
+def exported_name(container: str) -> str:
+    """Return a container's name as sites exchange it: without a bucket's id, which is local."""
+    bucket = bucket_of_parts(container)
+    return parts_name(bucket, "") if bucket else container
 
 
 class Exports:
@@ -78,6 +85,8 @@ class Exports:
         record = await self._store.trace_object(container, *subject[2:]) if container else None
         if container is None or record is None or not record.is_data or record.write_id != write_id:
             raise ObjectMissingError("it was replaced during the copy")
+        if manifest := await self._manifest(container, record):
+            return manifest[start : start + PIECE_BYTES]
         return await self._piece(container, record, start)
 
     async def children(self, parent: Subject, marker: tuple[str, bytes]) -> Listing:
@@ -116,7 +125,10 @@ class Exports:
     async def _container(self, subject: Subject) -> ContainerRecord | None:
         if not is_selected(self._accounts, subject.account):
             return None
-        container = await self._store.container(subject.account, subject.container)
+        bucket = bucket_of_parts(subject.container)
+        container = await self._store.container(subject.account, bucket or subject.container)
+        if bucket and container:
+            container = await self._store.container(subject.account, parts_of(container))
         return container.local if container else None
 
     async def _settings(self, subject: Subject) -> State:
@@ -160,9 +172,23 @@ class Exports:
         data, data_key = None, b""
         if record.is_data and record.created != created:
             data_key = data_key_of(self._site.keyring, record)
+            if manifest := await self._manifest(container, record):
+                record = record._replace(manifest_size_bytes=len(manifest))
             if payload_size(record) <= INLINE_BYTES_MAX:
-                data = await self._piece(container, record, 0)
+                data = manifest or await self._piece(container, record, 0)
+        record = record._replace(container=exported_name(record.container))
         return State(record.changed, record[:LOCATION_FIELD], container.latest, data, data_key)
+
+    async def _manifest(self, container: ContainerRecord, record: ObjectRecord) -> bytes:
+        """Return the manifest of a multipart object with exported names; empty for any other."""
+        manifest = await self._store.manifest(container, record) if record.parts else None
+        if manifest is None:
+            return b""
+        segments = [
+            segment._replace(container=exported_name(segment.container))
+            for segment in manifest.segments
+        ]
+        return Manifest(segments, manifest.inline, manifest.note).pack()
 
     async def _piece(self, container: ContainerRecord, record: ObjectRecord, start: int) -> bytes:
         stop = min(start + PIECE_BYTES, payload_size(record))

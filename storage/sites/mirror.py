@@ -255,7 +255,7 @@ class Mirror:
                 return
             with self._site.request():
                 await store.delete_container(account, name, container.is_same_generation)
-                await purge_bucket(store, account, name)
+                await purge_bucket(store, container)
         await self._settings(Subject(account), is_quick)
 
 

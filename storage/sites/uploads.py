@@ -23,7 +23,7 @@ from storage.proxy.multipart.parts import Parts, newest, upload_prefix
 from storage.proxy.multipart.uploads import Upload, UploadQuery, Uploads
 from storage.proxy.policy_moves import read_again
 from storage.proxy.system_containers import ensure_container
-from storage.sites.exports import Exports
+from storage.sites.exports import Exports, exported_name
 from storage.sites.protocol import PrimaryClient, state_of
 from storage.sites.site import Site
 from storage.sites.versions import PARTS_AT_ONCE, Versions
@@ -98,11 +98,11 @@ class UploadCopy:
             bucket = await read_again(store, bucket)
             if await PartReclaimer(store).composites_of(bucket, upload.key, upload.id):
                 return  # it was completed here earlier, and an object needs its parts
-            await ensure_container(store, account, uploads_of(bucket.name), bucket.policy)
-            parts = await ensure_container(store, account, parts_of(bucket.name), bucket.policy)
+            await ensure_container(store, account, uploads_of(bucket), bucket.policy)
+            parts = await ensure_container(store, account, parts_of(bucket), bucket.policy)
             await Uploads(store).create(bucket, upload)
             prefix = upload_prefix(upload.key, upload.id)
-            await Parts(store).discard(account, bucket.name, prefix, set(names))
+            await Parts(store).discard(bucket, prefix, set(names))
         await gather(partial(self._part, parts), names, PARTS_AT_ONCE)
 
     async def _part(self, parts: ContainerRecord, name: str) -> None:
@@ -110,10 +110,10 @@ class UploadCopy:
         stored = await self._store.trace_object(parts, name, NULL_VERSION)
         if stored is not None and stored.is_data:
             return
-        subject = Subject(parts.account, parts.name, name, NULL_VERSION)
+        subject = Subject(parts.account, exported_name(parts.name), name, NULL_VERSION)
         if (state := await state_of(self._primary, subject)).value is None:
             return
-        local = ObjectRecord(*state.value)._replace(container_id=parts.id)
+        local = ObjectRecord(*state.value)._replace(container=parts.name, container_id=parts.id)
         replaces = stored.changed if stored else ZERO
         try:
             await Versions(self._site).copy(self._primary, state, local, replaces)

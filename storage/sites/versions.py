@@ -16,7 +16,7 @@ from storage.model.master_keys import CONTENT_KEY
 from storage.model.mutation import Authority
 from storage.model.object import LINEAGE, NULL_VERSION, OF_PAYLOAD, TIMES, ObjectRecord, dated
 from storage.model.object import State as RecordState
-from storage.model.reserved import parts_of
+from storage.model.reserved import bucket_of_parts
 from storage.model.row import STORAGE_CLASS
 from storage.model.sites import Subject
 from storage.model.timestamp import Timestamp, milliseconds
@@ -119,7 +119,7 @@ class Versions:
             await target.put(upload)
             return
         manifest = Manifest.unpack(await read_all(upload.body))
-        if manifest.segments[0].container != parts_of(remote.container):
+        if bucket_of_parts(manifest.segments[0].container) != remote.container:
             await target.put_manifest(manifest, upload.attributes)  # its segments are objects
             return
 

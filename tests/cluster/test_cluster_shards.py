@@ -42,7 +42,8 @@ def replacements(cluster, container):
     return [
         event["after"] - event["before"]
         for event in cluster.events()
-        if event.get("event") == "shards replaced" and event["container"] == container
+        if event.get("event") == "shards replaced"
+        and container in (event["container"], event["container"].rpartition("\0")[0])
     ]
 
 

@@ -11,6 +11,8 @@ import trio
 from storage.model.collections import Collections
 from storage.model.container import (
     MOVE,
+    NAMING,
+    NAMING_BY_ID,
     RECORD_VERSION,
     VERSIONING,
     ContainerRecord,
@@ -126,8 +128,8 @@ class Containers:
         if is_reserved(record.name):
             return own, tiers
         size_bytes = own.size_bytes + (await self.version_counters(record)).size_bytes
-        size_bytes += await self._bytes_beside(record, parts_of(record.name))
-        for policy, name in tiers_of(record.name, self._placement.known).items():
+        size_bytes += await self._bytes_beside(record, parts_of(record))
+        for policy, name in tiers_of(record, self._placement.known).items():
             tiers[policy] = await self._bytes_beside(record, name)
         return own._replace(size_bytes=size_bytes + sum(tiers.values())), tiers
 
@@ -166,9 +168,19 @@ class Containers:
     # writing
 
     async def create(
-        self, account: str, container: str, values: Mapping[str, str], policy: int
+        self,
+        account: str,
+        container: str,
+        values: Mapping[str, str],
+        policy: int,
+        *,
+        names_by_id: bool = False,
     ) -> bool:
-        """Create a container or merge metadata into it; tell whether it was created."""
+        """Create a container or merge metadata into it; tell whether it was created.
+
+        Args:
+            names_by_id: whether the names of a new container's hidden containers have its id.
+        """
         name_hash = self._hasher(account, container)
         drawn: set[bytes] = set()
 
@@ -191,7 +203,7 @@ class Containers:
                 now,
                 ZERO,
                 policy,
-                stamp(values, now),
+                stamp({**values, NAMING: NAMING_BY_ID} if names_by_id else values, now),
             )
 
         async with self._key_locks.of(name_hash):

@@ -165,7 +165,7 @@ class Multipart:
 
     async def _make_ready(self, bucket: ContainerRecord) -> None:
         """Create the containers beside a bucket. One task does it, so that none compete."""
-        for name in (uploads_of(bucket.name), parts_of(bucket.name)):
+        for name in (uploads_of(bucket), parts_of(bucket)):
             if await self._engine.request_container(bucket.account, name) is None:
                 async with self._making:
                     await ensure_container(self._engine, bucket.account, name, bucket.policy)
@@ -366,7 +366,7 @@ class Multipart:
             if await self._uploads.delete(bucket, held):
                 break
         prefix = upload_prefix(key, upload_id)
-        await self._parts.discard(bucket.account, bucket.name, prefix)
+        await self._parts.discard(bucket, prefix)
 
     async def _claim(
         self, bucket: ContainerRecord, held: Upload, selection: PartSelection

@@ -104,12 +104,12 @@ class PartReclaimer:
         """
         prefix = upload_prefix(key, upload_id)
         record = await self._engine.container(account, bucket)
-        keep: set[str] = set()
-        if record is not None:
-            advance_request_time()  # the container of uploads must not be older than the bucket
-            upload = await self._uploads.find(record, key, upload_id)
-            if upload is not None and upload.completion is None:
-                return 0
-            composites = await self.composites_of(record, key, upload_id)
-            keep = {part.name for _, manifest in composites for part in manifest.segments}
-        return await self._parts.discard(account, bucket, prefix, keep)
+        if record is None:
+            return 0  # the sweeper purges the hidden containers of a deleted bucket
+        advance_request_time()  # the container of uploads must not be older than the bucket
+        upload = await self._uploads.find(record, key, upload_id)
+        if upload is not None and upload.completion is None:
+            return 0
+        composites = await self.composites_of(record, key, upload_id)
+        keep = {part.name for _, manifest in composites for part in manifest.segments}
+        return await self._parts.discard(record, prefix, keep)

@@ -82,14 +82,14 @@ class Parts:
         self._engine = engine
 
     async def _container(self, bucket: ContainerRecord) -> ContainerRecord | None:
-        return await self._engine.request_container(bucket.account, parts_of(bucket.name))
+        return await self._engine.request_container(bucket.account, parts_of(bucket))
 
     async def _create_container(self, bucket: ContainerRecord) -> ContainerRecord:
         """Replace an empty container that the purge of an earlier bucket deleted too late."""
         current = await self._engine.container(bucket.account, bucket.name)
         if current is None or not current.is_same_generation(bucket):
             raise ContainerMissingError(bucket.name)
-        name = parts_of(bucket.name)
+        name = parts_of(bucket)
         return await ensure_container(self._engine, bucket.account, name, current.policy)
 
     async def attempts(
@@ -162,13 +162,13 @@ class Parts:
         return {part: one for part, one in zip(parts, records, strict=True) if one is not None}
 
     async def discard(
-        self, account: str, bucket: str, prefix: str, keep: Collection[str] = ()
+        self, bucket: ContainerRecord, prefix: str, keep: Collection[str] = ()
     ) -> int:
         """Delete all attempts whose names begin with a prefix, except some; return how many.
 
         On cancel: some are deleted.
         """
-        container = await self._engine.request_container(account, parts_of(bucket))
+        container = await self._container(bucket)
         if container is None:
             return 0
         discarded, marker = 0, ""

@@ -163,7 +163,7 @@ class Uploads:
         self._engine = engine
 
     async def _container(self, bucket: ContainerRecord) -> ContainerRecord | None:
-        return await self._engine.request_container(bucket.account, uploads_of(bucket.name))
+        return await self._engine.request_container(bucket.account, uploads_of(bucket))
 
     async def create(self, bucket: ContainerRecord, upload: Upload) -> None:
         """Store a new upload.
@@ -181,10 +181,11 @@ class Uploads:
         self, bucket: ContainerRecord, key: str, upload_id: str, prefetched: Lookup | None = None
     ) -> Upload | None:
         """Return an upload in any state, or None."""
-        name = upload_name(key, upload_id)
-        found = prefetched or await self._engine.look_up(
-            bucket.account, uploads_of(bucket.name), name
-        )
+        container, found = uploads_of(bucket), prefetched
+        # The prefetch may have guessed the container of an earlier bucket.
+        if found is None or found.container is None or found.container.name != container:
+            name = upload_name(key, upload_id)
+            found = await self._engine.look_up(bucket.account, container, name)
         if found.record is None:
             return None
         upload = _from_record(found.record)

@@ -24,7 +24,7 @@ from storage.model.object import (
     Where,
 )
 from storage.model.row import STORAGE_CLASS
-from storage.model.tiers import TierObject, pointing_to
+from storage.model.tiers import new_tier_object, pointing_to
 from storage.model.timestamp import ZERO, Timestamp, seconds
 from storage.proxy.engine import (
     Attributes,
@@ -168,8 +168,7 @@ class Puts:
             owner = _describe(new._replace(body=BytesBody(), etag=None), write_id, Intake())
             if new.graft is not None:
                 owner = new.graft.apply(owner)
-            tier_id = self._clock.now().hex()
-            place = TierObject(policy, tier_id, owner.container, owner.name, owner.version_id)
+            place = new_tier_object(new.container, owner, policy, self._clock.now())
             tier = await self._tiers.container(account, place)
             bare = Attributes("", {}, {})
             stored = await self.put(

@@ -18,7 +18,7 @@ from storage.model.container import ContainerRecord
 from storage.model.errors import ObjectMissingError, UnavailableError
 from storage.model.object import ObjectRecord, dated, is_same_payload
 from storage.model.row import STORAGE_CLASS
-from storage.model.tiers import TierObject, pointing_to, tier_object_of
+from storage.model.tiers import TierObject, new_tier_object, pointing_to, tier_object_of
 from storage.model.timestamp import HybridClock, Timestamp
 from storage.proxy.engine import Attributes, OpenedPayload, Shown, Trailer, Versioning
 from storage.proxy.objects.amendments import Amendments
@@ -80,8 +80,7 @@ class Transitions:
         found = await self._objects.find_with_payload(container, record.name, record.version_id)
         if found is None or not _is_unchanged(found[0], record):
             raise ObjectMissingError(record.name)
-        tier_id = self._clock.now().hex()
-        target = TierObject(policy, tier_id, record.container, record.name, record.version_id)
+        target = new_tier_object(container, record, policy, self._clock.now())
         source, stored = await self._reader.resolve(*found)
         copy = await self._copy(source, stored, target, spend)
         async with self._tiers.committing(record.account, target, copy.changed):

@@ -88,8 +88,11 @@ class Usages:
     async def is_settled(self, scope: Scope) -> bool:
         """Tell whether all voters answer and agree, so that no write is on only some of them."""
         if scope.container:
-            tiers = tiers_of(scope.container, self._placement.known)
-            for name in (scope.container, parts_of(scope.container), *tiers.values()):
+            bucket = await self._containers.find(scope.account, scope.container)
+            if bucket is None:
+                return True
+            tiers = tiers_of(bucket, self._placement.known)
+            for name in (bucket.name, parts_of(bucket), *tiers.values()):
                 container = await self._containers.find(scope.account, name)
                 for location in () if container is None else self._containers.locations(container):
                     if not await self._are_alike(location.voters, location.id):

@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 from storage.model.errors import PayloadLostError
 from storage.model.master_keys import FINGERPRINT
 from storage.model.object import SEAL, ObjectRecord
-from storage.model.reserved import is_reserved, parts_of
+from storage.model.reserved import bucket_of_parts, is_reserved
 from storage.proxy.multipart.parts import upload_of
 
 VERSION = 1
@@ -176,7 +176,7 @@ def place_of(record: ObjectRecord) -> Place:
 def place_in(account: str, container: str, name: str) -> Place:
     """Return the place of an object or part with this stored name."""
     if is_reserved(container):
-        return Place(account, container.removeprefix(parts_of("")), upload_of(name)[0])
+        return Place(account, bucket_of_parts(container) or container, upload_of(name)[0])
     return Place(account, container, name)
 
 

@@ -260,8 +260,8 @@ async def test_wrong_content_is_retried_named_and_never_stored(
     assert (await both.run()).state is ImportState.INCOMPLETE
     assert [one.name for one in await both.failures()] == ["bad-large", "bad-parts", "bad-small"]
     store = both.target.memory.store
-    bucket, parts = [await store.container("AUTH_test", one) for one in (BUCKET, parts_of(BUCKET))]
-    assert bucket is not None
+    bucket = await store.container("AUTH_test", BUCKET)
+    parts = await store.container("AUTH_test", parts_of(bucket))
     assert parts is not None
     assert [one.name for one in await store.list_objects(bucket.local, Query())] == ["good", "once"]
     assert await store.list_objects(parts, Query()) == []

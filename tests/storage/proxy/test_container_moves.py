@@ -131,7 +131,7 @@ async def test_uploads_and_multipart_objects_come_along() -> None:
         assert await env.get("before") == BIG + BIG
         await multipart.complete(await env.container(), second.key, second.id, others)
         assert await env.get("after") == BIG + BIG
-        hidden = await env.store.container(ACCOUNT, parts_of(CONTAINER))
+        hidden = await env.store.container(ACCOUNT, parts_of(bucket))
         assert hidden is not None
         assert hidden.policy == (await env.container()).policy
 

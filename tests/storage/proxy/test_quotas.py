@@ -18,6 +18,7 @@ from storage.model.errors import (
 )
 from storage.model.listing import Query
 from storage.model.quotas import NOTHING, UNLIMITED, Amount, Scope, container_limit, grant
+from storage.model.reserved import parts_of
 from storage.proxy.quotas.lease import QuotaLease
 from tests.storage.memory_store import BytesBody
 from tests.storage.proxy.quota_cluster import (
@@ -201,11 +202,12 @@ async def test_parts_of_uploads_count_in_the_bytes_of_their_bucket(
 ) -> None:
     async with quota_cluster() as cluster:
         await cluster.limit(bytes=100, count=1)
-        await cluster.store.create_container(ACCOUNT, "\0parts\0c", {})
+        parts = parts_of(await cluster.container())
+        await cluster.store.create_container(ACCOUNT, parts, {})
         for number in range(10):
-            await put(cluster.store, f"k\0u/{number}/a", 10, container="\0parts\0c")
+            await put(cluster.store, f"k\0u/{number}/a", 10, container=parts)
         with pytest.raises(QuotaExceededError):
-            await put(cluster.store, "k\0u/11/a", 1, container="\0parts\0c")
+            await put(cluster.store, "k\0u/11/a", 1, container=parts)
         with pytest.raises(QuotaExceededError):
             await put(cluster.store, "o", 1)
 

@@ -48,7 +48,7 @@ async def read(store, container, name="k", version=None):
 
 
 async def tier_names(store, container):
-    tier = await store.container(container.account, tier_of(container.name, COLD))
+    tier = await store.container(container.account, tier_of(container, COLD))
     return [] if tier is None else [one.name for one in await store.list_objects(tier, Query())]
 
 
@@ -119,6 +119,7 @@ async def test_a_refused_put_leaves_no_tier_object(env):
 
 
 async def test_tier_objects_stay_while_their_container_moves(env):
+    tier = tier_of(await env.container(), COLD)
     await env.store.put_object(await env.container(), "k", ARCHIVED, BytesBody(OLD))
     await env.move("cold")
     await sweep(env.memory)
@@ -128,7 +129,7 @@ async def test_tier_objects_stay_while_their_container_moves(env):
     await env.store.delete_container(ACCOUNT, CONTAINER)
     await sweep(env.memory)
     await sweep(env.memory)
-    assert await env.store.container(ACCOUNT, tier_of(CONTAINER, COLD)) is None
+    assert await env.store.container(ACCOUNT, tier) is None
 
 
 def test_a_replica_that_missed_the_transition_of_a_locked_version_takes_it():

@@ -106,7 +106,7 @@ async def test_the_sweep_leaves_what_is_needed(env: Env) -> None:
 async def test_the_sweep_finds_parts_without_an_upload(env: Env) -> None:
     upload, _ = await fill(env)
     await complete(env, "other")
-    container = await env.store.container(ACCOUNT, uploads_of(BUCKET))
+    container = await env.store.container(ACCOUNT, uploads_of(env.bucket))
     assert container is not None
     await env.store.delete_object(container, upload.name)  # an abort that died
     assert await sweep(env) == 0  # it is too young
@@ -119,7 +119,7 @@ async def test_the_sweep_finds_parts_without_an_upload(env: Env) -> None:
 async def test_the_sweep_finds_parts_that_a_completion_left_out(env: Env) -> None:
     upload, done = await fill(env)
     await env.complete(upload, done)
-    parts = await env.store.container(ACCOUNT, parts_of(BUCKET))
+    parts = await env.store.container(ACCOUNT, parts_of(env.bucket))
     assert parts is not None
     late = f"k\0{upload.id}/00009/{'0' * 16}"  # of a sender that died
     await env.store.put_object(parts, late, PART, BytesBody(b"late"))
@@ -132,20 +132,22 @@ async def test_the_sweep_removes_what_a_deleted_bucket_left(env: Env) -> None:
     await fill(env)
     await env.store.delete_container(ACCOUNT, BUCKET)
     assert await sweep(env) == 3
-    for name in hidden_of(BUCKET):
+    for name in hidden_of(env.bucket):
         assert await env.store.container(ACCOUNT, name) is None
 
 
-async def test_the_sweep_removes_uploads_of_an_earlier_bucket(env: Env) -> None:
-    await fill(env)
-    await env.store.delete_container(ACCOUNT, BUCKET)
-    await env.store.create_container(ACCOUNT, BUCKET, {})
-    bucket = await env.store.container(ACCOUNT, BUCKET)
-    assert bucket is not None
-    await env.multipart.create(bucket, "new", PART)
-    later(env, AGE_S)
-    assert await sweep(env) == 3
-    assert len(await env.upload_names()) == 1
+@pytest.mark.parametrize("new_by_id", [False, True])
+@pytest.mark.parametrize("old_by_id", [False, True])
+async def test_the_sweep_removes_uploads_of_an_earlier_bucket(old_by_id, new_by_id):
+    async with multipart_env(by_id=old_by_id) as env:
+        await fill(env)
+        await env.store.delete_container(ACCOUNT, BUCKET)
+        await env.store.containers.create(ACCOUNT, BUCKET, {}, 0, names_by_id=new_by_id)
+        env.bucket = await env.store.container(ACCOUNT, BUCKET)
+        await env.begin("new")
+        later(env, AGE_S)
+        assert await sweep(env) == 3
+        assert len(await env.upload_names()) == 1
 
 
 async def test_the_sweep_goes_on_where_it_ended(env: Env, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -169,7 +171,7 @@ async def test_a_dead_account_leaves_nothing(env: Env) -> None:
     await env.store.delete_container(ACCOUNT, BUCKET)
     await env.store.delete_account(ACCOUNT)
     await sweep(env)
-    for name in hidden_of(BUCKET):
+    for name in hidden_of(env.bucket):
         container = await env.store.container(ACCOUNT, name)
         assert container is None or not await env.store.list_objects(container, Query())
 

@@ -71,10 +71,10 @@ async def test_a_slow_transition_does_not_point_to_a_swept_tier_object(autojump_
 
 
 async def test_a_slow_sweeper_spares_the_uploads_of_a_new_bucket(autojump_clock):
-    async with multipart_env() as env:
+    async with multipart_env(by_id=False) as env:
         await env.begin("old")
         sweeper = PartSweeper(env.memory.world, env.store, env.placement, {}, 0)
-        uploads = await env.store.container(ACCOUNT, uploads_of(BUCKET))
+        uploads = await env.store.container(ACCOUNT, uploads_of(env.bucket))
         async with paused(partial(sweeper._sweep, uploads), env.store, "list_objects"):
             await env.store.delete_container(ACCOUNT, BUCKET)
             await env.store.create_container(ACCOUNT, BUCKET, {})
@@ -141,7 +141,7 @@ async def test_a_jump_of_the_clock_spares_parts_that_have_no_upload_yet(autojump
         upload, memory = await env.begin("o"), env.memory
         await env.part(upload, 1, b"data")
         await env.store.delete_object(
-            await env.store.container(ACCOUNT, uploads_of(BUCKET)), upload.name
+            await env.store.container(ACCOUNT, uploads_of(env.bucket)), upload.name
         )
         indexes = {number: device.index for number, device in memory.devices.items()}
         sweeper = PartSweeper(memory.world, env.store, env.placement, indexes, 7200)

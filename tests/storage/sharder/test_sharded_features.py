@@ -115,7 +115,8 @@ async def test_multipart_uploads_use_sharded_hidden_containers(autojump_clock):
             upload = await client.call("CreateMultipartUpload", Bucket=BUCKET, Key=key)
             uploads.append({"Bucket": BUCKET, "Key": key, "UploadId": upload["UploadId"]})
             part = await client.call("UploadPart", PartNumber=1, Body=b"part", **uploads[-1])
-        hidden = [("AUTH_test", name(BUCKET)) for name in (uploads_of, parts_of)]
+        bucket = await store.container("AUTH_test", BUCKET)
+        hidden = [("AUTH_test", name(bucket)) for name in (uploads_of, parts_of)]
         async with replacing(store, PHOTOS, *hidden):
             page = await client.call("ListMultipartUploads", Bucket=BUCKET)
             assert [one["Key"] for one in page["Uploads"]] == ["a", "z"]

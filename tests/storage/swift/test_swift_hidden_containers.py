@@ -6,13 +6,12 @@ import pytest
 
 from storage.model.link import OBJECT_MANIFEST
 from storage.model.listing import Query
-from storage.model.reserved import configuration_of
 from storage.proxy.engine import Attributes
 from storage.proxy.system_containers import ensure_container
 from storage.swift.versions.location import FLAGS, VERSIONS
 from tests.storage.memory_store import BytesBody
 
-HIDDEN = configuration_of("c")
+HIDDEN = "\0config\0c"
 ARCHIVED = "001o/1"
 """A name that the archive of a container would use for a version of the object "o"."""
 

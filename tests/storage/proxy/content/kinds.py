@@ -109,7 +109,7 @@ async def erasure_coded(stage, kind):
 
 async def _start_move(stage, policy):
     number = stage.store.policies.find(policy).number
-    for name in (BUCKET, SEGMENTS, parts_of(BUCKET)):
+    for name in (BUCKET, SEGMENTS, parts_of(await stage.container(BUCKET))):
         for step in (MoveStage.SOON, MoveStage.NOW):
             container = await stage.container(name)
             if container is not None and container.policy != number:

@@ -8,7 +8,9 @@ from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass
 from typing import Any
 
+from atoll.features import FixedFeatures
 from storage.model.container import ContainerRecord
+from storage.model.features import BUCKET_IDS
 from storage.model.listing import Query
 from storage.model.reserved import parts_of, uploads_of
 from storage.placement.voters import Placement
@@ -79,16 +81,19 @@ class Env:
         return [entry.name for entry in await self.store.list_objects(record, Query())]
 
     async def part_names(self) -> list[str]:
-        return await self.names(parts_of(BUCKET))
+        return await self.names(parts_of(self.bucket))
 
     async def upload_names(self) -> list[str]:
-        return await self.names(uploads_of(BUCKET))
+        return await self.names(uploads_of(self.bucket))
 
 
 @asynccontextmanager
-async def multipart_env(*, part_size_bytes_min: int = 1000, **options: Any) -> AsyncIterator[Env]:
+async def multipart_env(
+    *, part_size_bytes_min: int = 1000, by_id: bool = True, **options: Any
+) -> AsyncIterator[Env]:
     """Open a store with a bucket."""
     async with memory_store(**options) as memory:
+        memory.store.features = FixedFeatures(() if by_id else (BUCKET_IDS,))
         await memory.store.create_container(ACCOUNT, BUCKET, {})
         bucket = await memory.store.container(ACCOUNT, BUCKET)
         assert bucket is not None

@@ -52,7 +52,7 @@ def test_an_upload_is_completed_whole_or_not_at_all(seed):
 
         async def delete_bucket():
             await cluster.stores[2].delete_container("a", "c")
-            await purge_bucket(cluster.stores[2], "a", "c")
+            await purge_bucket(cluster.stores[2], bucket)
 
         async def attempt(name, act):
             await trio.sleep(network.random.random() * 0.08)
@@ -144,7 +144,7 @@ def test_an_amended_attempt_is_not_deleted_under_a_completion(is_amended_late):
     async def work(cluster, bucket):
         near, far = nodes_of(cluster, bucket)
         upload, parts = await fill(near)
-        store, hidden = cluster.stores[0], await near.store.container("a", parts_of("c"))
+        store, hidden = cluster.stores[0], await near.store.container("a", parts_of(bucket))
         first = (await near.store.list_objects(hidden, Query()))[0].name
 
         async def put_and_amend(*arguments, **options):

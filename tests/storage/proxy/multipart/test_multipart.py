@@ -357,13 +357,13 @@ async def test_the_checksum_of_the_parts_checksums(env: Env, algorithm: Checksum
 
 async def test_a_bucket_takes_its_uploads_with_it(env: Env) -> None:
     await fill(env)
-    assert await purge_bucket(env.store, ACCOUNT, BUCKET) == 0  # it is there
+    assert await purge_bucket(env.store, env.bucket) == 0  # it is there
     assert len(await env.part_names()) == 3
     await env.store.delete_container(ACCOUNT, BUCKET)
-    assert await purge_bucket(env.store, ACCOUNT, BUCKET) == 4
-    for name in hidden_of(BUCKET):
+    assert await purge_bucket(env.store, env.bucket) == 4
+    for name in hidden_of(env.bucket):
         assert await env.store.container(ACCOUNT, name) is None
-    assert await purge_bucket(env.store, ACCOUNT, BUCKET) == 0
+    assert await purge_bucket(env.store, env.bucket) == 0
 
 
 async def test_a_new_bucket_has_no_uploads_of_the_old_one(env: Env) -> None:
@@ -380,7 +380,7 @@ async def test_parts_are_in_no_listing_and_in_the_bytes_of_the_bucket(env: Env) 
     await fill(env)
     assert await env.store.list_objects(env.bucket, Query()) == []
     assert (await env.store.counters(env.bucket))[:3] == (0, 0, 5010)
-    container = await env.store.container(ACCOUNT, parts_of(BUCKET))
+    container = await env.store.container(ACCOUNT, parts_of(env.bucket))
     assert (await env.store.counters(container)).size_bytes == 5010
 
 

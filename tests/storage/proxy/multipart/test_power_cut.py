@@ -173,7 +173,7 @@ class Run:
 
     async def keep(self, store: Store, multipart: Multipart, bucket: ContainerRecord) -> None:
         """See that the keeper left no part."""
-        parts = await store.container(ACCOUNT, parts_of("b"))
+        parts = await store.container(ACCOUNT, parts_of(bucket))
         assert parts is not None
         assert await store.list_objects(parts, Query()) == []
 

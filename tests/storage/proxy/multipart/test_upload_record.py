@@ -13,7 +13,7 @@ from storage.proxy.engine import Attributes
 from storage.proxy.multipart.checksums import ChecksumAlgorithm, ChecksumPlan, ChecksumType
 from storage.proxy.multipart.uploads import Completion, Upload, Uploads, UploadState
 from tests.storage.memory_store import BytesBody
-from tests.storage.proxy.multipart.multipart_env import ACCOUNT, BUCKET, Env, multipart_env
+from tests.storage.proxy.multipart.multipart_env import ACCOUNT, Env, multipart_env
 
 UPLOAD_ID = "0195aaaabbbb000100000101" + "ab" * 16
 STORED = {
@@ -42,14 +42,14 @@ HELD = Upload(
 
 @pytest.fixture
 async def env() -> AsyncIterator[Env]:
-    async with multipart_env() as made:
+    async with multipart_env(by_id=False) as made:
         await made.begin("another, so that the container is there")
         made.bucket = made.bucket._replace(id=bytes(range(12)))
         yield made
 
 
 async def store(env: Env, fields: dict[str, object]) -> None:
-    container = await env.store.container(ACCOUNT, uploads_of(BUCKET))
+    container = await env.store.container(ACCOUNT, uploads_of(env.bucket))
     assert container is not None
     system = {"x-atoll-upload": json.dumps(fields), "x-delete-at": "4000000000"}
     attributes = Attributes("upload/completed", {}, system)
@@ -65,7 +65,7 @@ async def test_version_1_is_read(env: Env) -> None:
 
 async def test_version_1_is_written(env: Env) -> None:
     await Uploads(env.store).create(env.bucket, HELD)
-    container = await env.store.container(ACCOUNT, uploads_of(BUCKET))
+    container = await env.store.container(ACCOUNT, uploads_of(env.bucket))
     assert container is not None
     record = await env.store.object(container, f"k/é\0{UPLOAD_ID}")
     assert record is not None

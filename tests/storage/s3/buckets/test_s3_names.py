@@ -8,9 +8,11 @@ from typing import Any, NamedTuple
 import pytest
 import trio
 
+from atoll.features import FixedFeatures
 from storage.auth.authenticator import Identity
 from storage.auth.static_users import identity_of
 from storage.model.errors import StoreError
+from storage.model.features import BUCKET_IDS
 from storage.model.reserved import parts_of, uploads_of
 from storage.proxy.engine import Attributes
 from storage.proxy.store import Store
@@ -284,9 +286,11 @@ async def test_a_bucket_that_swift_deleted_frees_its_name(s3: S3, tester: Client
 
 async def test_what_lies_hidden_beside_a_bucket_goes_with_it(s3: S3, tester: Client) -> None:
     store = s3.memory.store
+    store.features = FixedFeatures([BUCKET_IDS])
     for deletes_by_swift in (False, True):
         await tester.call("CreateBucket", Bucket="photos")
-        for hidden in (uploads_of("photos"), parts_of("photos")):
+        bucket = await store.container("AUTH_test", "photos")
+        for hidden in (uploads_of(bucket), parts_of(bucket)):
             await store.create_container("AUTH_test", hidden, {})
             container = await store.container("AUTH_test", hidden)
             assert container is not None
@@ -298,8 +302,8 @@ async def test_what_lies_hidden_beside_a_bucket_goes_with_it(s3: S3, tester: Cli
             await tester.call("CreateBucket", Bucket="photos")
         else:
             await tester.call("DeleteBucket", Bucket="photos")
-        assert await store.container("AUTH_test", uploads_of("photos")) is None
-        assert await store.container("AUTH_test", parts_of("photos")) is None
+        assert deletes_by_swift or await store.container("AUTH_test", uploads_of(bucket)) is None
+        assert await store.container("AUTH_test", parts_of(bucket)) is None
 
 
 async def test_many_first_requests_find_a_container_that_swift_made() -> None:

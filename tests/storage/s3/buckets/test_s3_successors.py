@@ -9,9 +9,11 @@ from random import Random
 import pytest
 import trio
 
-from storage.model.errors import StoreError
+from atoll.features import FixedFeatures
+from storage.model.errors import ContainerMissingError, StoreError
+from storage.model.features import BUCKET_IDS
 from storage.model.listing import Query
-from storage.model.reserved import hidden_of
+from storage.model.reserved import hidden_of, parts_of
 from storage.model.tiers import tiers_of
 from storage.proxy.engine import Engine
 from storage.reaper.parts import PartSweeper
@@ -117,6 +119,7 @@ async def race(work, api, fill, calls):
     """Replace the bucket while some work stalls; return whether it did stall."""
     async with s3_api(policies=POLICIES) as s3:
         client, store = s3.clients["test:tester"], s3.memory.store
+        store.features = FixedFeatures([BUCKET_IDS])  # so that both buckets share the containers
         await fill_predecessor(client)
         if work != "DeleteBucket":
             await store.delete_container(ACCOUNT, BUCKET)  # as Swift does
@@ -208,11 +211,56 @@ async def test_a_new_bucket_does_not_inherit_a_policy(s3, tester):
 async def test_nothing_of_a_deleted_bucket_stays(work):
     async with s3_api(policies=POLICIES) as s3:
         client, store = s3.clients["test:tester"], s3.memory.store
-        hidden = (*hidden_of(BUCKET), tiers_of(BUCKET, store.policies)[1])
         await fill_predecessor(client)
+        bucket = await store.container(ACCOUNT, BUCKET)
+        hidden = (*hidden_of(bucket), tiers_of(bucket, store.policies)[1])
         for name in hidden:
             assert await store.list_objects(await store.container(ACCOUNT, name), Query(1))
         if work != "DeleteBucket":
             await store.delete_container(ACCOUNT, BUCKET)
-        await (sweep(s3) if work == "sweeper" else client.call(work, **HERE))
+        if work != "sweeper":
+            await client.call(work, **HERE)
+        if work != "DeleteBucket":
+            await sweep(s3)
         assert [name for name in hidden if await store.container(ACCOUNT, name)] == []
+
+
+@pytest.mark.parametrize("without", [(), (BUCKET_IDS,)])
+async def test_a_container_from_swift_shares_nothing_with_its_predecessor(without):
+    async with s3_api(policies=POLICIES) as s3:
+        client, store = s3.clients["test:tester"], s3.memory.store
+        store.features = FixedFeatures(without)
+        await fill_predecessor(client)
+        await send_part(client, await begin(client, "abandoned"))
+        old = await store.container(ACCOUNT, BUCKET)
+        await store.delete_container(ACCOUNT, BUCKET)
+        store.features = FixedFeatures()
+        await store.create_container(ACCOUNT, BUCKET, {}, 1)
+        new = await store.container(ACCOUNT, BUCKET)
+        assert (await store.counters(new)).size_bytes == 0
+
+        keys = await store_objects(client)
+        assert (await store.container(ACCOUNT, parts_of(new))).policy == 1
+        with pytest.raises(ContainerMissingError):
+            await Configurations(store).put(old, "policy", b"late")
+        with pytest.raises(ContainerMissingError):
+            await Configurations(store).delete(old, "policy")
+        await sweep(s3)
+        assert await stored_policy(s3) == policy(NEW_RULE)
+        for key in keys:
+            assert (await client.call("GetObject", **HERE, Key=key))["Body"].read() == body_of(key)
+
+
+async def test_a_bucket_from_before_the_upgrade_keeps_its_hidden_containers():
+    async with s3_api(policies=POLICIES) as s3:
+        client, store = s3.clients["test:tester"], s3.memory.store
+        store.features = FixedFeatures([BUCKET_IDS])
+        await make_bucket(client)
+        keys, still_open = await store_objects(client), await begin(client, "open")
+        store.features = FixedFeatures()
+        await store.create_container(ACCOUNT, BUCKET, {"x-container-meta-again": "yes"})
+        await sweep(s3)
+        await complete(client, still_open)
+        assert await stored_policy(s3) == policy(NEW_RULE)
+        for key in (*keys, "open"):
+            assert (await client.call("GetObject", **HERE, Key=key))["Body"].read() == body_of(key)
