@@ -175,9 +175,11 @@ class Duties:
             self.look()
             await rest(WATCH_INTERVAL_S)
 
-    async def run_essential(self, name: str, work: Callable[[], Awaitable[None]]) -> None:
+    async def run_essential(
+        self, name: str, work: Callable[[], Awaitable[None]], *, is_strict: bool = False
+    ) -> None:
         """Run work that an operator cannot pause, and restart it whenever it fails."""
-        failures = FailureLog(name, self._clock)
+        failures = FailureLog(name, self._clock, is_strict=is_strict)
         self._essential.append(failures)
         await failures.supervise(work)
 

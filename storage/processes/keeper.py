@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Awaitable, Callable, Iterator, Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 
 import trio
@@ -100,6 +100,27 @@ Work = Callable[[], Awaitable[None]]
 log = get_logger()
 
 
+async def _run_job(_name: str, job: Work) -> None:
+    await job()
+
+
+@dataclass(frozen=True, slots=True)
+class KeeperOptions:
+    """What differs between a real keeper and a simulated one.
+
+    Attributes:
+        probe: see `storage.device.probe`; the real one starts a process.
+        host_name: the node's name in the roster; by default the system's.
+        run_job: runs a job, given its name.
+        is_strict: whether an unexpected error of a job ends the keeper.
+    """
+
+    probe: Probe = probe
+    host_name: str = ""
+    run_job: Callable[[str, Work], Awaitable[None]] = _run_job
+    is_strict: bool = False
+
+
 async def main(context: RoleContext) -> None:
     """Work in the background until stopped; start over when devices or files have changed.
 
@@ -133,48 +154,33 @@ async def _work(context: RoleContext, changed: trio.Event) -> None:
     if context.config[DeviceSettings].direct_writes:  # the kernel's write-back is not niced
         world = replace(world, disk=DirectDisk())
     async with open_node(world, context.data, context.config, KEEPER_SLOT) as node:
-        node.store.keys = keyring = node_keyring(context.world, context.data, context.config)
-        secret = node.secret
-        node.store.imports = FallThrough(node.store, keyring, secret)
-        keeper = Keeper(context, node)
-        context.status = keeper.status
-        context.status_pause = node.follower.shorten
-        context.ready()
-        await node.peers.meet_all()
-        essential: dict[str, Work] = {
-            "pauses": keeper.duties.watch,
-            "ledger": keeper.tell_durability,
-            "audit-ages": keeper.audit_ages.run,
-            "quotas": node.store.quotas.run,
-            "rings": keeper.move_rings,
-            "certificate": partial(keep_renewed, context.config, context.data, context.world),
-            "backup": keeper.offsite.run,
-            "commit-counts": keeper.remember,
-            "roster": keeper.registrar.run,
-            "settings": partial(follow_settings, node),
-            "features": partial(follow_record, node),
-        }
-        async with trio.open_nursery() as nursery:
-            for name, work in essential.items():
-                nursery.start_soon(keeper.duties.run_essential, name, work)
-            for name, work in keeper.works():
-                nursery.start_soon(keeper.duties[name].run, work)
-            nursery.start_soon(keeper.duties["mover"].run, keeper.reweighting.run)
-            for end in (context.stopping, node.local.changed, changed):
-                nursery.start_soon(cancel_when, end, nursery.cancel_scope)
+        await run_keeper(context, node, changed, KeeperOptions())
+
+
+async def run_keeper(
+    context: RoleContext, node: Node, changed: trio.Event, options: KeeperOptions
+) -> None:
+    """Run all jobs until the set of devices changes, `changed` is set, or the role stops."""
+    node.store.keys = keyring = node_keyring(context.world, context.data, context.config)
+    node.store.imports = FallThrough(node.store, keyring, node.secret)
+    keeper = Keeper(context, node, options)
+    context.status = keeper.status
+    context.status_pause = node.follower.shorten
+    context.ready()
+    await node.peers.meet_all()
+    async with trio.open_nursery() as nursery:
+        for name, job in keeper.jobs():
+            nursery.start_soon(options.run_job, name, job)
+        for end in (context.stopping, node.local.changed, changed):
+            nursery.start_soon(cancel_when, end, nursery.cancel_scope)
 
 
 class Keeper:
     """The duties of one node's keeper; each is a loop that calls a reconciler."""
 
-    def __init__(self, context: RoleContext, node: Node, probe: Probe = probe) -> None:
-        """Set up the duties.
-
-        Args:
-            node: the node that it works for.
-            probe: see `storage.device.probe`; in all real clusters it runs in a process of its own.
-        """
-        self._probe = probe
+    def __init__(self, context: RoleContext, node: Node, options: KeeperOptions) -> None:
+        self._options = options
+        self._data = context.data
         self._config = context.config
         self._fingerprints = Fingerprints(node, context.config)
         self._world = context.world
@@ -213,7 +219,7 @@ class Keeper:
         self.offsite = OffsiteDuty(
             context.world, node, self.duties["backup"], self._settings.volume_rehearsal_interval_s
         )
-        self.registrar = Registrar(node, os.uname().nodename)
+        self.registrar = Registrar(node, options.host_name or os.uname().nodename)
         self._delivery: Delivery | None = None
         fence = partial(Fence(self._world, node, node.folder.rings, self._ask).wait, lambda _: None)
         self.site = SiteDuty(Site.of(node), node.identity.node_id, fence)
@@ -282,6 +288,28 @@ class Keeper:
 
         await poll_ledger(read, self._node.replicas, lambda: self._node.epochs.current)
 
+    def jobs(self) -> Iterator[tuple[str, Work]]:
+        """Yield all of the keeper's work by name. Each job starts again after a failure."""
+        is_strict = self._options.is_strict
+        for name, work in self.essential_works():
+            yield name, partial(self.duties.run_essential, name, work, is_strict=is_strict)
+        for name, work in self.works():
+            yield name, partial(self.duties[name].run, work, is_strict=is_strict)
+
+    def essential_works(self) -> Iterator[tuple[str, Work]]:
+        """Yield the work that an operator cannot pause."""
+        yield "pauses", self.duties.watch
+        yield "ledger", self.tell_durability
+        yield "audit-ages", self.audit_ages.run
+        yield "quotas", self._node.store.quotas.run
+        yield "rings", self._mover.run
+        yield "certificate", partial(keep_renewed, self._config, self._data, self._world)
+        yield "backup", self.offsite.run
+        yield "commit-counts", self.remember
+        yield "roster", self.registrar.run
+        yield "settings", partial(follow_settings, self._node)
+        yield "features", partial(follow_record, self._node)
+
     def works(self) -> Iterator[tuple[str, Work]]:
         """Yield each piece of background work with the name of its duty."""
         yield "updater", self.deliver_reports
@@ -292,6 +320,7 @@ class Keeper:
         yield "lifecycle", self.apply_transitions
         yield "messenger", self.deliver_events
         yield "mover", self.move_containers
+        yield "mover", self.reweighting.run
         yield "messenger", self.replicate_existing
         yield "messenger", self._rules.run
         yield "messenger", self.site.run
@@ -512,10 +541,6 @@ class Keeper:
         self._facts["replication"] = duty.facts
         await duty.run()
 
-    async def move_rings(self) -> None:
-        """The mover of rings: adopt newer rings, and take the next step of a change."""
-        await self._mover.run()
-
     async def remember(self) -> None:
         """Store how many commits each device has made, for the next start."""
         while True:
@@ -544,7 +569,7 @@ class Keeper:
             self._settings,
             self._count,
             self.duties["auditor"],
-            self._probe,
+            self._options.probe,
         )
         self._facts["audits"] = duty.facts
         await duty.run()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from functools import cache
-from typing import TypeVar
+from typing import Any, TypeVar
 
 import trio
 
@@ -159,13 +159,12 @@ class _Settings(Config):
     def __init__(self, shape: Shape) -> None:
         super().__init__()
         rows_max = SHARD_ROWS_MAX if shape.has_shards else 0
-        self._simulated = (*SETTINGS[:-1], replace(SETTINGS[-1], shard_rows_max=rows_max))
+        sections = (*SETTINGS[:-1], replace(SETTINGS[-1], shard_rows_max=rows_max))
+        self.simulated: dict[type, Any] = {type(section): section for section in sections}
 
     def __getitem__(self, kind: type[S]) -> S:
-        for section in self._simulated:
-            if isinstance(section, kind):
-                return section
-        return _DEFAULTS[kind]
+        section: S = self.simulated.get(kind) or _DEFAULTS[kind]
+        return section
 
 
 _DEFAULTS = Config()
@@ -221,13 +220,14 @@ class Cluster:
         self.faults = faults
         self.internet = Internet(random, DELAYS_S_MAX[random.randrange(len(DELAYS_S_MAX))])
         self._random = random
+        self.config = _Settings(shape)
         files = make_rings(shape)
         self.machines = [
             Machine(
                 number,
                 range(number * shape.devices, (number + 1) * shape.devices),
                 shape.workers,
-                _Settings(shape),
+                self.config,
                 random,
                 self.internet,
                 address_of(number),
@@ -241,6 +241,10 @@ class Cluster:
             self._furnish(machine, files)
         if shape.has_packs:
             self.finish_upgrade()
+
+    def configure(self, section: type[Any], **values: object) -> None:
+        """Change settings of all machines, for the processes that start from now on."""
+        self.config.simulated[section] = replace(self.config[section], **values)
 
     def finish_upgrade(self) -> None:
         """Activate packs. Each process notices that at another time."""

@@ -10,8 +10,8 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable
-from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
+from typing import NamedTuple
 
 import trio
 
@@ -19,10 +19,9 @@ from atoll.world import DiskError, DiskFullError, Random
 from storage.data_folder import StorageFolder
 from storage.device.index_home import LINK_SUFFIX
 from storage.device.journal import Change
-from storage.model.index import IndexFailedError, IndexFullError, IndexInDoubtError
+from storage.model.index import IndexFailedError, IndexFullError, IndexInDoubtError, Snapshot
 from storage.simulation.process import Process, ProcessDiedError
 
-_CommitCheck = Callable[[int, list[Change]], AbstractContextManager[None]]
 DEVICE_KINDS = (
     "disk process dies at a step",
     "disk process is killed",
@@ -104,6 +103,15 @@ PACES = (0.05, 0.3, 1.0)
 SLOW_S_MAX = 6.0
 
 
+class Commit(NamedTuple):
+    """A transaction that a device has committed, with its index before and after it."""
+
+    device: int
+    changes: list[Change]
+    before: Snapshot
+    after: Snapshot
+
+
 def device_of(path: Path) -> int:
     """Return the number of the device that a path belongs to; -1 for a path of the node itself."""
     parts = path.parts
@@ -126,7 +134,7 @@ class FaultInjector:
         slow_s: how much longer blocking work takes on some devices, even while it is quiet.
         cut_power: cuts the power of a process's machine; set by the simulation.
         writer_step: may cause further faults in disk processes; set by the simulation.
-        check_commit: returns a context that checks a device's commit; set by the simulation.
+        commit_checks: are called after each commit; added by the simulation.
     """
 
     def __init__(self, random: Random, devices: int, note: Callable[[str, str], None]) -> None:
@@ -137,7 +145,7 @@ class FaultInjector:
         self.kinds |= {kind for kind, general in special.items() if general in self.kinds}
         self.counts = Counter(dict.fromkeys((*KINDS, *special), 0))
         self.writer_step: Callable[[Process, str, Path], None] = lambda *_: None
-        self.check_commit: _CommitCheck = lambda *_: nullcontext()
+        self.commit_checks: list[Callable[[Commit], None]] = []
         self.is_quiet = True
         self.slow_s: dict[int, float] = {}
         self._troubles = dict.fromkeys(range(devices), "")
@@ -219,6 +227,11 @@ class FaultInjector:
             raise (IndexFailedError if step == "commit" else IndexInDoubtError)("injected")
         if step == "commit" and self.strikes(device, "disk is full", 0.5):
             raise IndexFullError("injected")
+
+    def check_commit(self, commit: Commit) -> None:
+        """Run all checks of a commit."""
+        for check in self.commit_checks:
+            check(commit)
 
     def is_cached(self, path: Path) -> bool:
         """Tell whether the page cache has a file; it has none of a slow device."""

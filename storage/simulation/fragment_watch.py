@@ -6,29 +6,27 @@ Parity hides such a deletion from clients, and the reconstructor repairs it befo
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
 
-from storage.device.journal import Change
 from storage.model.fragments import TABLE
 from storage.model.object import POLICY_SIZE_BYTES, PREFIX_SIZE_BYTES
 from storage.model.versions import read_records
 from storage.proxy.agreement.quorum import majority
-from storage.simulation.cluster import Cluster
+from storage.simulation.activity import Activity, RunContext
+from storage.simulation.faults import Commit
 from storage.simulation.inspection import expect
 
 
-class FragmentWatch:
+class FragmentWatch(Activity):
     """Follows the copies of all fragments. Those that a fault has destroyed still count."""
 
-    def __init__(self, cluster: Cluster) -> None:
-        self._cluster = cluster
+    def __init__(self, run: RunContext) -> None:
+        self._cluster = run.cluster
         self._holders: defaultdict[bytes, set[int]] = defaultdict(set)
         self._removed: defaultdict[tuple[int, bytes], set[bytes]] = defaultdict(set)
 
-    @contextmanager
-    def check(self, device: int, changes: Sequence[Change]) -> Iterator[None]:
-        """Check the changes that a device commits in this context; raises ViolationError."""
+    def check_commit(self, commit: Commit) -> None:
+        """Check the changes of a commit; raises ViolationError."""
+        device, changes = commit.device, commit.changes
         for table, key, value in changes:
             if table == TABLE and value is not None:
                 self._holders[key].add(device)
@@ -36,8 +34,7 @@ class FragmentWatch:
                 self._holders[key].discard(device)
                 is_safe = self._holders[key] or not self._is_needed(device, key)
                 expect(is_safe, f"device {device} deletes the last copy of fragment {key.hex()}")
-        yield
-        for table, key, value in changes:  # not reached if the commit fails
+        for table, key, value in changes:
             if table == "objects":
                 removed = self._removed[device, key[:PREFIX_SIZE_BYTES]]
                 (removed.add if value is None else removed.discard)(key)

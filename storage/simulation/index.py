@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Callable
-from contextlib import AbstractContextManager, closing
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple, Self, cast
@@ -23,7 +23,7 @@ from storage.device.journal import Change
 from storage.device.memory_index import MemoryIndex, MemorySnapshot, Table
 from storage.device.recovery import DATA_FILE, JOURNAL_FILE, LMDB_MAGIC, clean_journal, read_anchor
 from storage.model.index import Index, IndexCorruptedError, IndexFailedError, IndexFullError
-from storage.simulation.faults import FaultInjector, device_of
+from storage.simulation.faults import Commit, FaultInjector, device_of
 from storage.simulation.process import Process
 
 MAP_SIZE_BYTES = 1 << 30
@@ -32,7 +32,6 @@ _SLOTS = range(2, 6)
 """Enough for the states of both meta pages, a checkpoint, and the next commit."""
 _META = struct.Struct("=16xII16xI84xQQQ")
 _TOKEN = struct.Struct("=Q")
-_Check = Callable[[list[Change]], AbstractContextManager[None]]
 
 
 class _Meta(NamedTuple):
@@ -94,7 +93,9 @@ def open_index(
     world, device = process.world, device_of(folder)
 
     def open_environment() -> _Environment:
-        return _Environment(cached, world.disk, folder, partial(faults.commit, process, device))
+        return _Environment(
+            cached, world.disk, folder, partial(faults.commit, process, device), faults.check_commit
+        )
 
     cached.users = [one for one in cached.users if not one.is_dead]
     is_alone = not cached.users
@@ -103,8 +104,7 @@ def open_index(
             with closing(world.disk.open(folder / JOURNAL_FILE)) as journal:
                 clean_journal(world, folder, journal, open_environment if is_alone else None)
         if writable:
-            check = partial(faults.check_commit, device)
-            return _Writer(cached, process, world, folder, open_environment(), check)
+            return _Writer(cached, process, world, folder, open_environment())
         if is_alone:
             open_environment().close()
     except DiskFullError as error:
@@ -119,17 +119,25 @@ class _Environment:
 
     Args:
         at_step: is called before a commit and after it, and may raise.
+        check: is called with each commit, except for the replay of a journal.
 
     Raises:
         IndexCorruptedError: the pages of the last commit are not in the file.
     """
 
     def __init__(
-        self, cached: CachedIndex, disk: Disk, folder: Path, at_step: Callable[[str], None]
+        self,
+        cached: CachedIndex,
+        disk: Disk,
+        folder: Path,
+        at_step: Callable[[str], None],
+        check: Callable[[Commit], None],
     ) -> None:
         self.cached = cached
         self.held: list[int] = []
         self._at_step = at_step
+        self._check = check
+        self._device = device_of(folder)
         self._file = disk.open_blocks(folder / DATA_FILE)
         try:
             self._metas = [_Meta(*one[3:]) for one in _META.iter_unpack(read_anchor(self._file))]
@@ -169,7 +177,7 @@ class _Environment:
     def begin(self, *, write: bool = False) -> _Hold | _Transaction:
         return _Transaction(self) if write else _Hold(self)
 
-    def commit(self, tables: dict[str, Table]) -> None:
+    def commit(self, tables: dict[str, Table], changes: list[Change]) -> None:
         self._at_step("commit")
         cached, used = self.cached, (*self.held, *(meta.slot for meta in self._metas))
         cached.tokens += 1
@@ -179,7 +187,10 @@ class _Environment:
         cached.slots[slot] = meta.token, tables
         self._file.write_at([meta.pack()], meta.commit % 2 * _PAGE_BYTES)
         self._metas[meta.commit % 2] = meta
+        before = MemorySnapshot(dict(cached.tables))
         self._show(tables, meta.commit)
+        if changes:
+            self._check(Commit(self._device, changes, before, MemorySnapshot(tables)))
         self._at_step("committed")
 
     def close(self) -> None:
@@ -209,6 +220,7 @@ class _Transaction:
     def __init__(self, environment: _Environment) -> None:
         self._environment = environment
         self.tables = dict(environment.cached.tables)
+        self.changes: list[Change] = []
 
     def __enter__(self) -> Self:
         return self
@@ -232,7 +244,7 @@ class _Transaction:
         return self._environment.cached.transactions + 1
 
     def commit(self) -> None:
-        self._environment.commit(self.tables)
+        self._environment.commit(self.tables, self.changes)
 
     def abort(self) -> None:
         return
@@ -241,20 +253,18 @@ class _Transaction:
 class _Batch(MemorySnapshot):
     """Collects the changes of a transaction for the journal, as `LmdbBatch` does."""
 
-    def __init__(self, transaction: _Transaction, checkpoints: Checkpoints, check: _Check) -> None:
+    def __init__(self, transaction: _Transaction, checkpoints: Checkpoints) -> None:
         super().__init__(transaction.tables)
         self._transaction = transaction
         self._checkpoints = checkpoints
-        self._check_commit = check
-        self._changes: list[Change] = []
+        self._changes = transaction.changes
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         if error is None and self._changes:
-            with self._check_commit(self._changes):
-                self._checkpoints.commit(self._transaction, self._changes)
+            self._checkpoints.commit(self._transaction, self._changes)
 
     def put(self, table: str, key: bytes, value: bytes) -> None:
         self._transaction.put(key, value, db=table)
@@ -300,16 +310,14 @@ class _Writer(_Opened):
         world: World,
         folder: Path,
         environment: _Environment,
-        check: _Check,
     ) -> None:
         super().__init__(cached, process, folder)
         self._environment = environment
         self._checkpoints = Checkpoints(world, folder, environment)
-        self._check_commit = check
 
     def batch(self) -> _Batch:  # type: ignore[override]
         self._checkpoints.prepare()
-        return _Batch(_Transaction(self._environment), self._checkpoints, self._check_commit)
+        return _Batch(_Transaction(self._environment), self._checkpoints)
 
     def close(self) -> None:
         self._checkpoints.close()

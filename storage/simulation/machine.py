@@ -7,7 +7,7 @@ network, the clock, and the supervisor, which restarts processes that died.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from contextlib import AbstractAsyncContextManager
 from copy import deepcopy
 from dataclasses import dataclass
@@ -23,7 +23,6 @@ from atoll.data_folder import DataFolder
 from atoll.errors import RefusedError
 from atoll.roles import RoleContext
 from atoll.supervisor.answer import Answerer
-from atoll.together import cancel_when
 from atoll.world import DiskError, Random
 from atoll.world.interface import T
 from atoll.world.simulated import MemoryDisk, SimulatedClock
@@ -38,17 +37,16 @@ from storage.placement.node_file import rpc_address
 from storage.placement.rings import Rings, read_rings
 from storage.placement.rings_file import FILE_NAME as RINGS_FILE
 from storage.processes.doors import Doors
-from storage.processes.feature_duty import follow_record, survey
-from storage.processes.keeper import Keeper
+from storage.processes.feature_duty import survey
 from storage.processes.worker import CountedDoors
 from storage.rpc.server import RpcServer
 from storage.rpc.settings import RpcSettings
-from storage.settings import StorageSettings
 from storage.simulation.doors.http import serve_http
 from storage.simulation.doors.s3 import S3Door
 from storage.simulation.doors.swift import SwiftDoor
 from storage.simulation.faults import DATA, FaultInjector, device_of
 from storage.simulation.index import CachedIndex, create_index, open_index
+from storage.simulation.keeper import keep
 from storage.simulation.network import Host, Internet
 from storage.simulation.process import Process, ProcessDiedError
 from storage.writer import process as disk_process
@@ -57,8 +55,8 @@ ENGINE, SWIFT, S3 = range(3)
 """The interfaces that a client can use."""
 RESTART_DELAY_S_MAX = 2.0
 DARK_S_MAX = 5.0
-DUTIES = ("auditor", "updater", "expirer", "reaper", "reconstructor", "replicator", "healer")
-"""The keeper's duties that run here; so does the sharder, in runs that have shards."""
+DUTIES: Collection[str] | None = None
+"""Tests of single duties name them here, so that keepers leave out the others."""
 RPC = RpcSettings(
     heartbeat_s=2.5, silence_s_max=6.0, tick_s=1.0, bulk_connections=1, bulk_idle_s_max=3.0
 )
@@ -343,20 +341,8 @@ class Machine:
 
     async def _keep(self, process: Process) -> None:
         context = self.context(process, 0)
-        async with self.open_node(process, KEEPER_SLOT) as node, trio.open_nursery() as nursery:
-            keeper = Keeper(context, node, _survive)
-            context.status = keeper.status
-            await node.peers.meet_all()
-            nursery.start_soon(keeper.move_rings)
-            nursery.start_soon(keeper.remember)
-            nursery.start_soon(follow_record, node)
-            has_shards = self.config[StorageSettings].shard_rows_max > 0
-            for name, work in keeper.works():
-                is_for_sites = self.is_paired and work == keeper.site.run
-                if name in DUTIES or (name == "sharder" and has_shards) or is_for_sites:
-                    nursery.start_soon(partial(keeper.duties[name].run, work, is_strict=True))
-            for end in (context.stopping, node.local.changed):
-                nursery.start_soon(cancel_when, end, nursery.cancel_scope)
+        async with self.open_node(process, KEEPER_SLOT) as node:
+            await keep(context, node, DUTIES)
 
     def _opener(self, process: Process) -> OpenIndex:
         def opener(folder: Path, /, *, map_size_bytes: int, writable: bool, create: bool) -> Index:
@@ -480,11 +466,6 @@ class Machine:
         folder = DeviceFolder(self.disk, DATA.device(number))
         folder.payloads.index = self.indexes.get(number)
         return folder
-
-
-async def _survive(device: Path) -> None:
-    """The probe for indexes: does nothing, because an index in memory cannot kill its reader."""
-    await trio.lowlevel.checkpoint()
 
 
 def _status(context: RoleContext) -> dict[str, object]:

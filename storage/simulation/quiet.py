@@ -7,7 +7,7 @@ listings and counters with objects, and versions with their listing. Then it exa
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 
 import trio
@@ -28,6 +28,7 @@ from storage.model.timestamp import Timestamp
 from storage.model.version_rows import VersionQuery
 from storage.proxy.store import Store
 from storage.replicator.duty import WITHDRAWAL_S
+from storage.simulation.activity import Activity
 from storage.simulation.checker import SPARE, VERSIONED, Checker, ViolationError
 from storage.simulation.cluster import (
     HOUR_S,
@@ -109,19 +110,8 @@ class Quiet:
             await trio.sleep(1)
         raise ViolationError(f"nobody makes it whole: {dict(found.damages)}, {found.stock}")
 
-    async def check(
-        self,
-        *,
-        may_rot: bool,
-        check_tiers: Callable[[], Awaitable[None]],
-        wait_for_shards: Callable[[], Awaitable[None]],
-    ) -> None:
-        """Read everything, and check it.
-
-        Args:
-            may_rot: whether bits were flipped.
-            check_tiers: removes unused tier objects, which count in their container until then.
-            wait_for_shards: returns once no split or merge is in progress.
+    async def check(self, activities: Sequence[Activity]) -> None:
+        """Read everything, let the activities finish, and check the result.
 
         Raises:
             ViolationError: a promise was broken.
@@ -135,7 +125,8 @@ class Quiet:
                 if outcome not in ("done", "missing"):
                     raise ViolationError(f"{name} cannot be read when all is quiet: {outcome}")
         await self._check_versions()
-        await check_tiers()
+        for activity in activities:  # after the reads, which settle writes of unknown outcome
+            await activity.finish()
         for container in self._cluster.shape.containers:
             await self._check_listing(container)
         await self._check_account()
@@ -147,7 +138,8 @@ class Quiet:
             HOUR_S + 2 * REQUEST_DEADLINE_S
         )  # a clock may have been this far ahead
         await trio.sleep(HEAL_S)
-        await wait_for_shards()
+        for activity in activities:
+            await activity.check_leftovers()
         with trio.move_on_after(HEAL_S_MAX):  # reports about the last removals come later
             while self._owes_reports():
                 await trio.sleep(1)
@@ -157,6 +149,7 @@ class Quiet:
                 await trio.sleep(HEAL_S)
         await self._wait_for_packs()
         self._checker.check_histories()
+        may_rot = self._cluster.faults.counts["bits rot"] > 0
         damaged = branches()[DAMAGED] - self._damaged_before
         damaged -= sum(machine.lost_payload_opens for machine in self._cluster.machines)
         expect(may_rot or damaged <= 0, f"{damaged} payloads were damaged or gone without bit rot")

@@ -7,12 +7,8 @@ reported to the checker.
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Callable
-
 import trio
 
-from atoll.world import Random
 from storage.duties.duty import free_duty
 from storage.model.container import TABLE, read_container
 from storage.model.errors import StoreError
@@ -23,8 +19,8 @@ from storage.model.version_rows import versions_id
 from storage.placement.epochs import Epochs
 from storage.proxy.store import Store
 from storage.sharder.resharding import Resharding
+from storage.simulation.activity import Activity, RunContext
 from storage.simulation.checker import SPARE, VERSIONED, ViolationError
-from storage.simulation.cluster import Cluster
 from storage.simulation.doors.exchange import ACCOUNT
 from storage.simulation.process import OperationCutError
 
@@ -35,37 +31,32 @@ BOUNDARIES = (b"a", b"b", b"b/x", b"b/y", b"c", b"n" * 599, b"o", b"v", b"w")
 _PASSING = (StoreError, ClockDriftError, OperationCutError, ConnectionRefusedError)
 
 
-class Reshards:
-    """The random splits and merges of a run.
+class Reshards(Activity):
+    """The random splits and merges of a run."""
 
-    Attributes:
-        outcomes: how often an attempt had each outcome.
-    """
+    def __init__(self, run: RunContext) -> None:
+        super().__init__(run)
+        self._cluster = run.cluster
+        self._random = run.random
+        self._containers = (*run.containers, *run.containers, SPARE, VERSIONED)
 
-    def __init__(
-        self,
-        cluster: Cluster,
-        random: Random,
-        containers: set[str],
-        note: Callable[[str, str], None],
-    ) -> None:
-        self._cluster = cluster
-        self._random = random
-        self._note = note
-        self._containers = (*sorted(containers), *sorted(containers), SPARE, VERSIONED)
-        self.outcomes: Counter[str] = Counter()
+    @classmethod
+    def is_wanted(cls, run: RunContext) -> bool:
+        """Return whether the cluster has shards."""
+        return run.cluster.shape.has_shards
 
-    async def run(self, *, is_slow: bool) -> None:
+    async def disturb(self) -> None:
         """Replace random shards until cancelled; slowly on long days."""
+        pause_s_max = SLOW_PAUSE_S_MAX if self._run.is_slow else PAUSE_S_MAX
         while True:
-            await trio.sleep(self._random.random() * (SLOW_PAUSE_S_MAX if is_slow else PAUSE_S_MAX))
+            await trio.sleep(self._random.random() * pause_s_max)
             workers = self._cluster.workers
             try:
                 outcome = await workers[self._random.randrange(len(workers))].call(self._replace)
             except _PASSING as error:
                 outcome = type(error).__name__
-            self.outcomes[f"reshard {outcome}"] += 1
-            self._note("reshard", outcome)
+            self._run.outcomes[f"reshard {outcome}"] += 1
+            self._run.note("reshard", outcome)
 
     async def _replace(self, store: Store) -> str:
         """Start a replacement, or compete with the keepers to finish one."""
@@ -86,7 +77,7 @@ class Reshards:
         await resharding.replace(root, run, [start, *inner], [1] * len(active))
         return "started"
 
-    async def wait(self) -> None:
+    async def check_leftovers(self) -> None:
         """Wait until the keepers have finished all replacements, and purged the retired shards.
 
         Raises:
@@ -112,14 +103,14 @@ class Reshards:
                         owners = (record.id, versions_id(record.id)) if is_retired(record) else ()
                         if any(next(scan_rows(snapshot, one, b""), None) for one in owners):
                             return f"{where}: the rows of a retired shard are not purged"
-                        if record.alive and self._is_orphan(record.name):
+                        if record.alive and self._is_orphan(record.account, record.name):
                             return f"{where}: a shard outlives its place in the map"
         return ""
 
-    def _is_orphan(self, container: str) -> bool:
+    def _is_orphan(self, account: str, container: str) -> bool:
         if not is_shard(container):
             return False
-        key = self._cluster.hasher(ACCOUNT, root_name(container))
+        key = self._cluster.hasher(account, root_name(container))
         for machine in self._cluster.machines:
             for index in machine.indexes.values():
                 with index.snapshot() as snapshot:

@@ -14,6 +14,7 @@ from atoll.world import Random
 from atoll.world.simulated import simulated_world
 from storage.model.errors import UnavailableError
 from storage.proxy.store import Store
+from storage.simulation.activity import Activity, RunContext
 from storage.simulation.checker import VERSIONED, Checker, ViolationError
 from storage.simulation.cluster import Cluster, Shape, draw_shape
 from storage.simulation.deaths import Deaths
@@ -21,7 +22,7 @@ from storage.simulation.disasters import Disasters
 from storage.simulation.doors.exchange import ACCOUNT
 from storage.simulation.faults import FaultInjector
 from storage.simulation.fragment_watch import FragmentWatch
-from storage.simulation.key_rotations import rotate_keys
+from storage.simulation.key_rotations import KeyRotations
 from storage.simulation.operators import Operators
 from storage.simulation.pack_faults import PackFaults
 from storage.simulation.quiet import Quiet
@@ -41,8 +42,6 @@ UPGRADES_EVERY = 4
 """One of so many seeds starts without packs."""
 INDEX_DISKS_EVERY = 7
 """One of so many seeds has its indexes on other disks."""
-ROTATIONS_EVERY = 11
-"""One of so many seeds replaces the cluster's secret."""
 STANDBY_EVERY = 11
 """One of so many seeds has a standby site; never with a rotation, which would revoke it."""
 RUN_S_MAX = 3600.0
@@ -53,6 +52,40 @@ STANDBY_DAY_S = 10.0
 """The same with a standby, which reports its progress twice a second."""
 FRAMES = 8
 """How many stack frames are reported for an unexpected error."""
+
+
+class _Standby(Activity):
+    def __init__(self, run: RunContext) -> None:
+        super().__init__(run)
+        self._standby = Standby(run.cluster, run.checker, run.random)
+
+    @classmethod
+    def is_wanted(cls, run: RunContext) -> bool:
+        return run.cluster.shape.is_paired
+
+    async def background(self) -> None:
+        await self._standby.run()
+
+    async def prepare(self, day: int) -> None:
+        await self._standby.prepare(day)
+
+    async def disturb(self) -> None:
+        await self._standby.cause_faults()
+
+    async def finish(self) -> None:
+        await self._standby.finish()
+        self._run.outcomes["standby checked"] += self._standby.checks
+
+
+ACTIVITIES: tuple[type[Activity], ...] = (
+    FragmentWatch,
+    Slowness,
+    KeyRotations,
+    _Standby,
+    Reshards,
+    Transitions,
+)
+"""All that a run may have besides its plain clients, machine faults and device operators."""
 
 
 @dataclass(slots=True)
@@ -69,6 +102,8 @@ class Report:
         violation: the promise that was broken; empty if there was none.
         undecided: how many histories were too long for a verdict.
         events: the trace itself.
+        operations: how many operations the plain clients made.
+        activities: the names of its activities.
     """
 
     seed: int
@@ -80,12 +115,8 @@ class Report:
     violation: str = ""
     undecided: int = 0
     events: list[str] = field(default_factory=list)
-
-    @property
-    def operations(self) -> int:
-        """How many operations clients made."""
-        others = ("transition", "reshard", "standby")
-        return sum(count for what, count in self.outcomes.items() if not what.startswith(others))
+    operations: int = 0
+    activities: tuple[str, ...] = ()
 
 
 def simulate(seed: int, steps: int, nodes: int | None = None, day_s: float = math.inf) -> Report:
@@ -149,17 +180,13 @@ class _Run:
         report.faults = self._faults.counts
         self._cluster = Cluster(shape, random, self._faults)
         self._faults.writer_step = PackFaults(self._cluster, random).step
-        self._faults.check_commit = FragmentWatch(self._cluster).check
         self._deaths = Deaths(self._cluster, random)
         self._disasters = Disasters(self._cluster, self._deaths, random)
         self._operators = Operators(self._cluster, random)
-        self._transitions = Transitions(self._cluster, random, self._note)
         mixture = draw_mixture(random, shape)
-        containers = {container for container, _ in mixture.names}
-        self._reshards = Reshards(self._cluster, random, containers, self._note)
         clients = count_clients(mixture, steps)
-        self._is_slow = self._deaths.are_possible or shape.is_paired
-        if self._is_slow:
+        is_slow = self._deaths.are_possible or shape.is_paired
+        if is_slow:
             spread_s = REPAIR_DAY_S if self._deaths.are_possible else STANDBY_DAY_S
             mixture = replace(mixture, period_s=spread_s * DAYS * clients / steps)
         self._clients = [
@@ -167,7 +194,21 @@ class _Run:
             for number in range(clients)
         ]
         self._quiet = Quiet(self._cluster, self._checker, self._clients[0])
-        self._standby = Standby(self._cluster, self._checker, random) if shape.is_paired else None
+        containers = tuple(sorted({container for container, _ in mixture.names}))
+        context = RunContext(
+            report.seed,
+            steps,
+            self._cluster,
+            random,
+            self._checker,
+            containers,
+            self._note,
+            report.outcomes,
+            is_slow,
+        )
+        self._activities = [kind(context) for kind in ACTIVITIES if kind.is_wanted(context)]
+        self._faults.commit_checks += [activity.check_commit for activity in self._activities]
+        report.activities = tuple(type(activity).__name__ for activity in self._activities)
 
     def _note(self, who: str, what: str) -> None:
         self._report.events.append(f"{trio.current_time():.6f} {who}: {what}")
@@ -179,34 +220,24 @@ class _Run:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._cluster.run)
                 await self._prepare()
-                if self._standby:
-                    nursery.start_soon(self._standby.run)
-                elif self._report.seed % ROTATIONS_EVERY == ROTATIONS_EVERY - 1:
-                    nursery.start_soon(rotate_keys, self._cluster, self._random)
+                for activity in self._activities:
+                    nursery.start_soon(activity.background)
                 for day in range(DAYS):
-                    if self._standby:
-                        await self._standby.prepare(day)
+                    for activity in self._activities:
+                        await activity.prepare(day)
                     if day == DAYS - 1:
                         self._cluster.finish_upgrade()
-                    await self._live_a_day(self._steps * (day + 1) // DAYS)
+                    await self._live_a_day(day)
                     await self._rest()
                 if await self._deaths.bring_back_late():
                     await self._rest()
-                if self._standby:
-                    await self._standby.finish()
-                    self._report.outcomes["standby checked"] += self._standby.checks
-                may_rot = self._faults.counts["bits rot"] > 0
-                await self._quiet.check(
-                    may_rot=may_rot,
-                    check_tiers=self._transitions.check,
-                    wait_for_shards=self._reshards.wait,
-                )
+                await self._quiet.check(self._activities)
                 nursery.cancel_scope.cancel()
         self._report.seconds = trio.current_time() - started
         self._report.undecided = self._checker.undecided
-        self._report.outcomes += self._transitions.outcomes + self._reshards.outcomes
         for client in self._clients:
             self._report.outcomes += client.outcomes
+            self._report.operations += client.outcomes.total()
 
     async def _prepare(self) -> None:
         async def create(store: Store) -> None:
@@ -220,24 +251,22 @@ class _Run:
             except (ConnectionRefusedError, UnavailableError):
                 await trio.sleep(0.1)
 
-    async def _live_a_day(self, steps: int) -> None:
-        """Let clients work under faults, up to this many steps or to the end of the day."""
+    async def _live_a_day(self, day: int) -> None:
+        """Let clients and activities work under faults, until all have done the day's share."""
+        steps = self._steps * (day + 1) // DAYS
         self._faults.is_quiet = False
         async with trio.open_nursery() as faults:
             faults.start_soon(self._faults.trouble)
             faults.start_soon(self._disasters.run)
-            faults.start_soon(Slowness(self._cluster, self._random).run)
             faults.start_soon(self._operators.run)
-            if self._report.shape.has_tiers:
-                faults.start_soon(lambda: self._transitions.run(is_slow=self._is_slow))
-            if self._report.shape.has_shards:
-                faults.start_soon(lambda: self._reshards.run(is_slow=self._is_slow))
-            if self._standby:
-                faults.start_soon(self._standby.cause_faults)
+            for activity in self._activities:
+                faults.start_soon(activity.disturb)
             ends_at = trio.current_time() + self._day_s
             async with trio.open_nursery() as clients:
                 for client in self._clients:
                     clients.start_soon(client.run, steps // len(self._clients), ends_at)
+                for activity in self._activities:
+                    clients.start_soon(activity.work, day)
             faults.cancel_scope.cancel()
 
     async def _rest(self) -> None:
@@ -263,3 +292,5 @@ class _Run:
         await self._quiet.heal()
         if waiting := await self._operators.pull_out():
             raise ViolationError(waiting)
+        for activity in self._activities:
+            await activity.check_at_rest()

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import trio
 
-from atoll.world import Random
-from storage.simulation.cluster import Cluster
+from storage.simulation.activity import Activity
 from storage.simulation.faults import SLOW_DEVICE, SLOW_LINK
 
 PAUSE_S_MAX = 4.0
@@ -13,16 +12,12 @@ PHASE_S_MAX = 15.0
 DELAYS_S = (0.01, 0.06, 0.3)
 
 
-class Slowness:
+class Slowness(Activity):
     """Slows down one device, and some links of one machine, at a time."""
 
-    def __init__(self, cluster: Cluster, random: Random) -> None:
-        self._cluster = cluster
-        self._random = random
-
-    async def run(self) -> None:
+    async def disturb(self) -> None:
         """Alternate slow and normal phases until cancelled."""
-        cluster, random = self._cluster, self._random
+        cluster, random = self._run.cluster, self._run.random
         faults, links = cluster.faults, cluster.internet.slow_s
         while faults.kinds & {SLOW_DEVICE, SLOW_LINK}:
             await trio.sleep(random.random() * PAUSE_S_MAX)
@@ -41,4 +36,4 @@ class Slowness:
                 links.clear()
 
     def _delay_s(self) -> float:
-        return DELAYS_S[self._random.randrange(len(DELAYS_S))]
+        return DELAYS_S[self._run.random.randrange(len(DELAYS_S))]

@@ -7,12 +7,8 @@ Some objects also get a new seal, as when a master key rotates; that must be inv
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Callable
-
 import trio
 
-from atoll.world import Random
 from storage.device.transaction import PARTS_GRACE_S
 from storage.model.container import ContainerRecord
 from storage.model.errors import StoreError
@@ -24,8 +20,9 @@ from storage.model.version_rows import VersionQuery
 from storage.proxy.store import Store
 from storage.reaper.parts import PartSweeper
 from storage.s3.encryption.seal import Mode, Seal
+from storage.simulation.activity import Activity, RunContext
 from storage.simulation.checker import VERSIONED, ViolationError
-from storage.simulation.cluster import COLD_CLASS, HOUR_S, Cluster
+from storage.simulation.cluster import COLD_CLASS, HOUR_S
 from storage.simulation.doors.exchange import ACCOUNT
 from storage.simulation.process import OperationCutError
 
@@ -36,23 +33,23 @@ SWEEPS_MAX = 60
 _PASSING = (StoreError, ClockDriftError, OperationCutError, ConnectionRefusedError)
 
 
-class Transitions:
-    """The transitions of a run.
+class Transitions(Activity):
+    """The transitions of a run."""
 
-    Attributes:
-        outcomes: how often a transition had each outcome.
-    """
+    def __init__(self, run: RunContext) -> None:
+        super().__init__(run)
+        self._cluster = run.cluster
+        self._random = run.random
+        self._containers = (*run.cluster.shape.containers, VERSIONED)
 
-    def __init__(self, cluster: Cluster, random: Random, note: Callable[[str, str], None]) -> None:
-        self._cluster = cluster
-        self._random = random
-        self._note = note
-        self._containers = (*cluster.shape.containers, VERSIONED)
-        self.outcomes: Counter[str] = Counter()
+    @classmethod
+    def is_wanted(cls, run: RunContext) -> bool:
+        """Return whether the cluster has storage classes."""
+        return run.cluster.shape.has_tiers
 
-    async def run(self, *, is_slow: bool) -> None:
+    async def disturb(self) -> None:
         """Move random versions to random policies, until cancelled; slowly on long days."""
-        pause_s_max = SLOW_PAUSE_S_MAX if is_slow else PAUSE_S_MAX
+        pause_s_max = SLOW_PAUSE_S_MAX if self._run.is_slow else PAUSE_S_MAX
         while True:
             await trio.sleep(self._random.random() * pause_s_max)
             workers = self._cluster.workers
@@ -60,8 +57,8 @@ class Transitions:
                 outcome = await workers[self._random.randrange(len(workers))].call(self._move)
             except _PASSING as error:
                 outcome = type(error).__name__
-            self.outcomes[f"transition {outcome}"] += 1
-            self._note("transition", outcome)
+            self._run.outcomes[f"transition {outcome}"] += 1
+            self._run.note("transition", outcome)
             if outcome != "done":
                 await trio.sleep(self._random.random() * RETRY_S)
 
@@ -83,14 +80,12 @@ class Transitions:
                 return "done"
         return "missing"
 
-    async def check(self) -> None:
+    async def finish(self) -> None:
         """Let the grace periods pass, sweep, and compare tier objects with the records.
 
         Raises:
             ViolationError: a tier object is missing or left over.
         """
-        if not self._cluster.shape.has_tiers:
-            return
         self._cluster.let_pass(PARTS_GRACE_S + HOUR_S)  # a clock may have been an hour ahead
         difference: object = None
         for sweep in range(SWEEPS_MAX):

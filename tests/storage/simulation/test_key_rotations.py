@@ -4,7 +4,7 @@ import pytest
 
 from storage.simulation import key_rotations, run
 
-SEEDS = range(run.ROTATIONS_EVERY - 1, 100, run.ROTATIONS_EVERY)
+SEEDS = range(key_rotations.ROTATIONS_EVERY - 1, 100, key_rotations.ROTATIONS_EVERY)
 
 pytestmark = pytest.mark.long
 

@@ -324,7 +324,7 @@ def test_the_command_tells_of_broken_promises(monkeypatch: pytest.MonkeyPatch) -
     def broken(seed: int, steps: int, nodes: int | None, day_s: float) -> Report:
         report = Report(seed, SHAPES[0], trace="ab", events=["1.0 client 0: put c/a: done"])
         report.violation = "it was lost" if seed == 5 else ""
-        report.outcomes["put: done"] += steps
+        report.operations = steps
         return report
 
     monkeypatch.setattr(cli, "simulate", broken)

@@ -1,0 +1,36 @@
+"""Runs the real keeper on a simulated machine. Every job runs, unless it is listed here."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from pathlib import Path
+
+import trio
+
+from atoll.roles import RoleContext
+from storage.node.node import Node
+from storage.processes.keeper import KeeperOptions, Work, run_keeper
+
+NOT_SIMULATED = {
+    "backup": "it reads volumes from the real disk; `atoll simulate --volumes` simulates backups",
+    "certificate": "the simulated network has no TLS",
+}
+"""The jobs that do not run, each with the reason."""
+BASIC_JOBS = ("rings", "commit-counts", "features")
+"""These also run in the tests of single duties."""
+
+
+async def keep(context: RoleContext, node: Node, only: Collection[str] | None) -> None:
+    """Run a keeper's jobs, or only some duties, until the node's devices change or it stops."""
+
+    async def run_job(name: str, job: Work) -> None:
+        if name not in NOT_SIMULATED and (only is None or name in (*only, *BASIC_JOBS)):
+            await job()
+
+    options = KeeperOptions(_survive, context.name, run_job, is_strict=True)
+    await run_keeper(context, node, trio.Event(), options)
+
+
+async def _survive(device: Path) -> None:
+    """The probe for indexes: does nothing, because an index in memory cannot kill its reader."""
+    await trio.lowlevel.checkpoint()
