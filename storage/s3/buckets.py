@@ -178,6 +178,10 @@ class Buckets:
         """
         held = await self._engine.container(identity.account, name)
         if held is not None and is_marked(held):
+            if await self._engine.account(identity.account) is None:
+                # Creating a bucket also creates its account. Otherwise the reaper of the deleted
+                # account would take what the client stores next.
+                await self._engine.update_account(identity.account, {})
             return False
         if await self._names.is_others(name, identity.account):
             raise S3Error("BucketAlreadyExists", BucketName=name)
