@@ -89,8 +89,6 @@ from storage.volume.offsite.duty import OffsiteDuty
 
 REPORT_REST_S = 2.0
 """A container is reported to its account once it had no writes for this long."""
-REAP_INTERVAL_S = 10.0
-SWEEP_INTERVAL_S = 10.0
 SYNCHRONIZE_INTERVAL_S = 5.0
 MOVE_INTERVAL_S = 1.0
 REMEMBER_INTERVAL_S = 5.0
@@ -119,6 +117,8 @@ class KeeperOptions:
     host_name: str = ""
     run_job: Callable[[str, Work], Awaitable[None]] = _run_job
     is_strict: bool = False
+    reap_interval_s: float = 10.0
+    sweep_interval_s: float = 10.0
 
 
 async def main(context: RoleContext) -> None:
@@ -371,7 +371,7 @@ class Keeper:
         async def once() -> None:
             self._count("reaped", await reap(self._node.store, indexes))
 
-        await self._every(REAP_INTERVAL_S, once)
+        await self._every(self._options.reap_interval_s, once)
 
     async def sweep_parts(self) -> None:
         """The sweeper: delete parts that no upload or object needs."""
@@ -383,7 +383,7 @@ class Keeper:
         async def once() -> None:
             self._count("parts_swept", await sweeper.run_once())
 
-        await self._every(SWEEP_INTERVAL_S, once)
+        await self._every(self._options.sweep_interval_s, once)
 
     async def apply_lifecycle(self) -> None:
         """The lifecycle worker: carry out what S3's lifecycle rules ask for now, in all buckets."""

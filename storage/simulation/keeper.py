@@ -27,7 +27,9 @@ async def keep(context: RoleContext, node: Node, only: Collection[str] | None) -
         if name not in NOT_SIMULATED and (only is None or name in (*only, *BASIC_JOBS)):
             await job()
 
-    options = KeeperOptions(_survive, context.name, run_job, is_strict=True)
+    options = KeeperOptions(
+        _survive, context.name, run_job, is_strict=True, reap_interval_s=2.0, sweep_interval_s=0.5
+    )
     await run_keeper(context, node, trio.Event(), options)
 
 

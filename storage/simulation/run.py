@@ -15,6 +15,7 @@ from atoll.world.simulated import simulated_world
 from storage.model.errors import UnavailableError
 from storage.proxy.store import Store
 from storage.simulation.activity import Activity, RunContext
+from storage.simulation.buckets.activity import Buckets
 from storage.simulation.checker import VERSIONED, Checker, ViolationError
 from storage.simulation.cluster import Cluster, Shape, draw_shape
 from storage.simulation.deaths import Deaths
@@ -84,6 +85,7 @@ ACTIVITIES: tuple[type[Activity], ...] = (
     _Standby,
     Reshards,
     Transitions,
+    Buckets,
 )
 """All that a run may have besides its plain clients, machine faults and device operators."""
 

@@ -216,7 +216,7 @@ class Door(ABC):
         method: str,
         path: str,
         headers: Mapping[str, str] | None = None,
-        body: SizedBody | None = None,
+        body: Body | None = None,
         query: str = "",
         account: str = ACCOUNT,
     ) -> Answer:

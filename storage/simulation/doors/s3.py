@@ -11,6 +11,7 @@ from atoll.aws.xml import parse
 from atoll.http import App
 from atoll.world import Clock, wall_s
 from storage.model.listing import Query
+from storage.proxy.engine import Body
 from storage.simulation.doors.exchange import (
     ACCOUNT,
     HOST,
@@ -18,7 +19,6 @@ from storage.simulation.doors.exchange import (
     Door,
     Hash,
     Listed,
-    SizedBody,
     exchange,
 )
 from storage.simulation.doors.users import user_of
@@ -58,7 +58,7 @@ class S3Door(Door):
         method: str,
         path: str,
         headers: Mapping[str, str] | None = None,
-        body: SizedBody | None = None,
+        body: Body | None = None,
         query: str = "",
         account: str = ACCOUNT,
     ) -> Answer:

@@ -10,6 +10,7 @@ from atoll.http import App
 from storage.auth.static_users import StaticUsers
 from storage.model.listing import Query
 from storage.node.node import Node
+from storage.proxy.engine import Body
 from storage.simulation.doors.exchange import (
     ACCOUNT,
     HOST,
@@ -17,7 +18,6 @@ from storage.simulation.doors.exchange import (
     Door,
     Hash,
     Listed,
-    SizedBody,
     exchange,
 )
 from storage.simulation.doors.users import USERS, user_of
@@ -54,7 +54,7 @@ class SwiftDoor(Door):
         method: str,
         path: str,
         headers: Mapping[str, str] | None = None,
-        body: SizedBody | None = None,
+        body: Body | None = None,
         query: str = "",
         account: str = ACCOUNT,
     ) -> Answer:

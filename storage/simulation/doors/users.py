@@ -11,6 +11,7 @@ RESELLER = "AUTH_reseller"
 TENANTS = (
     "AUTH_buckets",
     "AUTH_transient",
+    "AUTH_quota",
     "AUTH_sites",
     "AUTH_keys",
     "AUTH_import",

@@ -1,0 +1,1 @@
+"""Clients that use whole buckets through both APIs, and the checks of their answers."""

@@ -1,0 +1,53 @@
+"""The patches of `storage.simulation.planted` for buckets."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+import storage.s3.buckets
+import storage.simulation.buckets.activity
+from atoll.concurrency import gather
+from storage.model.container import ContainerRecord
+from storage.model.errors import ContainerNotEmptyError, ObjectMissingError
+from storage.model.listing import Query
+from storage.model.reserved import hidden_of
+from storage.model.tiers import tiers_of
+from storage.model.trash import inferred
+from storage.proxy.engine import Engine
+from storage.proxy.listings.containers import Containers
+from storage.simulation.buckets.workload import Workload
+from storage.simulation.patches import Patch, Real
+
+
+def with_workloads(*kinds: type[Workload]) -> Patch:
+    """Return a patch that gives all runs these bucket workloads."""
+    return Patch(storage.simulation.buckets.activity, "draw_workloads", lambda *_: list(kinds))
+
+
+def _create_without_id(real: Real, *arguments: Any, **options: Any) -> Any:
+    return real(*arguments, **options | {"names_by_id": False})
+
+
+async def _purge_without_proof(real: Real, engine: Engine, bucket: ContainerRecord) -> None:
+    async def delete(container: ContainerRecord, name: str) -> None:
+        with suppress(ObjectMissingError):
+            await engine.delete_object(container, name, marked=inferred(None), is_exact=False)
+
+    async def purge(name: str) -> None:
+        container, marker = await engine.container(bucket.account, name), ""
+        if container is None:
+            return
+        while entries := await engine.list_objects(container, Query(marker=marker)):
+            await gather(partial(delete, container), [entry.name for entry in entries])
+            marker = entries[-1].name
+        with suppress(ContainerNotEmptyError):
+            await engine.delete_container(bucket.account, name)
+
+    await gather(purge, (*hidden_of(bucket), *tiers_of(bucket, engine.policies).values()))
+
+
+SHARED_NAMES = Patch(Containers, "create", _create_without_id)
+"""Buckets of one name share their hidden containers, as before an upgrade is finished."""
+PURGE_BY_NAME = (SHARED_NAMES, Patch(storage.s3.buckets, "purge_bucket", _purge_without_proof))

@@ -1,0 +1,136 @@
+"""Workloads of buckets with rules: lifecycle configurations, bucket policies and quotas."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from storage.model.quotas import ACCOUNT_BYTES, ACCOUNT_OBJECTS, CONTAINER_BYTES, CONTAINER_OBJECTS
+from storage.s3.settings import S3Settings
+from storage.simulation.activity import RunContext
+from storage.simulation.buckets.session import GaveUpError, Request
+from storage.simulation.buckets.upload import Upload
+from storage.simulation.buckets.workload import Workload
+from storage.simulation.cluster import COLD_CLASS
+from storage.simulation.machine import SWIFT
+
+DAY_S = 1.0
+LIFECYCLE_INTERVAL_S = 3.0
+_EXPIRY = (
+    "<Filter><Tag><Key>expires</Key><Value>yes</Value></Tag></Filter>"
+    "<Expiration><Days>1</Days></Expiration>"
+)
+_ABORT = (
+    "<Filter><Prefix>slow</Prefix></Filter><AbortIncompleteMultipartUpload>"
+    "<DaysAfterInitiation>1</DaysAfterInitiation></AbortIncompleteMultipartUpload>"
+)
+_TRANSITION = (
+    "<Filter><ObjectSizeGreaterThan>1</ObjectSizeGreaterThan></Filter>"
+    f"<Transition><Days>0</Days><StorageClass>{COLD_CLASS}</StorageClass></Transition>"
+)
+
+
+class Lifecycle(Workload):
+    """Expiry races with overwrites, aborts with completions, and transitions with both."""
+
+    clients = 3
+    rounds = 1
+
+    def __init__(self, run: RunContext) -> None:
+        super().__init__(run)
+        run.cluster.configure(
+            S3Settings, lifecycle_day_s=DAY_S, lifecycle_interval_s=LIFECYCLE_INTERVAL_S
+        )
+        self._has_tiers = run.cluster.shape.has_tiers
+
+    async def prepare(self) -> None:
+        """Store the rules."""
+        await super().prepare()
+        rules = (_EXPIRY, _ABORT, _TRANSITION) if self._has_tiers else (_EXPIRY, _ABORT)
+        elements = "".join(f"<Rule><Status>Enabled</Status>{rule}</Rule>" for rule in rules)
+        await self.client.configure(
+            "lifecycle", f"<LifecycleConfiguration>{elements}</LifecycleConfiguration>"
+        )
+
+    async def run_round(self) -> None:
+        """Write something that a rule removes, and usually save it at about that time."""
+        client, headers = self.client, self.client.draw_headers()
+        if client.chance(0.4):
+            upload = Upload(client, client.new_key("slow"), may_vanish=True)
+            await upload.create(headers)
+            await client.pause(DAY_S + LIFECYCLE_INTERVAL_S)
+            if client.chance(0.7):
+                await upload.complete()
+        else:
+            key = client.new_key()
+            await self.write(key, {"x-amz-tagging": "expires=yes", **headers}, may_vanish=True)
+            await client.pause(DAY_S + LIFECYCLE_INTERVAL_S)
+            if client.chance(0.7):
+                await self.write(key, {})
+
+    def is_abandoned(self, key: str) -> bool:
+        """Return whether the rule has to abort a key's uploads."""
+        return key.startswith("slow")
+
+    async def pending(self) -> list[str]:
+        """Return the actions of the rules that are due."""
+        actions = [
+            f"the abort of {key}" for key, _ in await self.open_uploads() if self.is_abandoned(key)
+        ]
+        listing = await self.client.send(Request("ListObjects", "GET"))
+        for key, storage_class in zip(
+            listing.values("Key"), listing.values("StorageClass"), strict=True
+        ):
+            content, writes = await self.client.get(key), self.bucket.objects[key, ""].writes
+            if any(write.may_vanish for write in writes if write.value == content):
+                actions.append(f"the expiry of {key}")
+            elif content and self._has_tiers and storage_class != COLD_CLASS:
+                actions.append(f"the transition of {key}")
+        return actions
+
+
+class Policies(Workload):
+    """A bucket policy is replaced, deleted and read at the same time."""
+
+    async def run_round(self) -> None:
+        """Change the policy twice at once, and check the result."""
+        client = self.client
+        other = client.choose(client.put_policy, client.delete_policy, client.delete_policy)
+        await self.race(client.put_policy, other, client.check_policy)
+        await client.check_policy()
+
+
+class Quotas(Workload):
+    """Clients keep a bucket or account near its quota. `Session.send` checks their answers."""
+
+    account = "AUTH_quota"
+    clients = 2
+    rounds = 3
+
+    async def prepare(self) -> None:
+        """Set a quota that holds a few objects."""
+        await super().prepare()
+        client, is_for_account = self.client, self.client.chance(0.3)
+        if client.chance(0.5):
+            self.bucket.objects_max = limit = client.choose(2, 3)
+            name = ACCOUNT_OBJECTS if is_for_account else CONTAINER_OBJECTS
+        else:
+            self.bucket.size_bytes_max = limit = client.choose(4000, 8000)
+            name = ACCOUNT_BYTES if is_for_account else CONTAINER_BYTES
+        await client.send(
+            Request(
+                "SetQuota",
+                "POST",
+                headers={name: str(limit)},
+                api=SWIFT,
+                is_for_account=is_for_account,
+            )
+        )
+
+    async def run_round(self) -> None:
+        """Write an object, and usually delete one."""
+        client = self.client
+        with suppress(GaveUpError):
+            await self.write(client.new_key(), {})
+        keys = [key for (key, _), history in self.bucket.objects.items() if history.certain()]
+        if keys and client.chance(0.7):
+            await client.delete(client.choose(*keys))

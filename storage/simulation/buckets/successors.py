@@ -1,0 +1,70 @@
+"""Workloads that use a name again while the store still cleans up after its deletion."""
+
+from __future__ import annotations
+
+from functools import partial
+
+import trio
+
+from storage.simulation.buckets.client import POLICY
+from storage.simulation.buckets.session import NO_BUCKET, Request
+from storage.simulation.buckets.workload import Workload
+from storage.simulation.machine import SWIFT
+
+POLL_INTERVALS_S = (0.01, 0.05, 0.2, 0.5)
+REAPER_S_MAX = 5.0
+
+
+class _Successors(Workload):
+    async def prepare(self) -> None:
+        await self._fill()
+
+    async def _fill(self, key: str = "") -> None:
+        client = self.client
+        await client.create_bucket()
+        await self.race(
+            partial(self.write, key or client.new_key(), client.draw_headers()), client.put_policy
+        )
+
+
+class RecreatedBuckets(_Successors):
+    """One client deletes a bucket, and another creates it again as soon as it is gone."""
+
+    async def run_round(self) -> None:
+        """Empty and delete the bucket, and usually fill a new one."""
+        client = self.client
+        for (key, _), history in list(self.bucket.objects.items()):
+            if any(history.possible()):
+                await client.delete(key)
+        if client.chance(0.2):
+            await client.delete_bucket()
+        else:
+            await self.race(client.delete_bucket, self._succeed)
+
+    async def _succeed(self) -> None:
+        for interval_s in POLL_INTERVALS_S if self.client.chance(0.8) else ():
+            await trio.sleep(interval_s)
+            if not await self.client.exists():
+                break
+        await self._fill()
+
+
+class RecreatedAccounts(_Successors):
+    """An account is deleted with its contents, and created again before or while it is reaped."""
+
+    account = "AUTH_transient"
+    rounds = 1
+
+    async def run_round(self) -> None:
+        """Delete the account, and usually write to it again, also under an earlier key."""
+        client, bucket = self.client, self.bucket
+        for history in bucket.objects.values():
+            history.release()
+        # A reaper that has seen the deletion may take the bucket whenever it is empty.
+        bucket.existence.start(None, client.now())
+        bucket.documents[POLICY].start(None, client.now())
+        request = Request("DeleteAccount", "DELETE", api=SWIFT, is_for_account=True)
+        await client.send(request, refusals=[NO_BUCKET])
+        if client.chance(0.8):
+            await client.pause(REAPER_S_MAX)
+            await self._fill(client.choose("", *(key for key, _ in bucket.objects)))

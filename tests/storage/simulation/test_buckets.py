@@ -1,0 +1,161 @@
+"""The bucket workloads pass on the real code, and their checks notice what they are meant to."""
+
+from contextlib import suppress
+from dataclasses import replace
+
+import pytest
+import trio
+
+from atoll.cluster import update_cluster
+from storage.model.errors import OutcomeUnknownError
+from storage.model.listing import Query
+from storage.model.reserved import configuration_of, parts_of
+from storage.reaper.parts import PartSweeper
+from storage.simulation import run
+from storage.simulation.buckets import activity
+from storage.simulation.buckets.bugs import with_workloads
+from storage.simulation.buckets.history import History
+from storage.simulation.buckets.model import Bucket, Content
+from storage.simulation.buckets.session import Request
+from storage.simulation.buckets.upload import Upload
+from storage.simulation.buckets.workload import Workload
+from storage.simulation.faults import DATA
+from storage.simulation.machine import SWIFT
+from storage.simulation.scenarios import ALONE, suffering
+
+STEPS = 10
+WITH_TIERS = run.TIERS_EVERY - 1
+
+
+def written(history, value, started, acknowledged, **options):
+    history.start(value, started, **options).acknowledged = acknowledged
+
+
+def test_a_write_rules_out_only_those_that_ended_before_it_began():
+    history = History()
+    written(history, "a", 1, 3)
+    written(history, "b", 2, 4)
+    assert (history.possible(), history.certain()) == (["a", "b"], None)
+    written(history, "c", 5, 7)
+    assert history.possible(since=6) == ["a", "b", "c"]
+    assert history.certain() == "c"
+
+
+def test_an_unknown_write_may_take_effect_at_any_time():
+    history = History()
+    history.start("a", 1)
+    assert history.possible() == [None, "a"]
+    history.observe("a", 2, 3)
+    assert history.certain() == "a"
+    written(history, "b", 4, 5)
+    assert history.possible() == ["a", "b"]
+
+
+def test_a_value_that_may_vanish_does_not_take_its_successor_along():
+    history = History()
+    written(history, "a", 1, 2, may_vanish=True)
+    assert history.possible() == ["a", None]
+    written(history, "b", 3, 4)
+    assert history.certain() == "b"
+
+
+def test_a_deleted_object_explains_no_later_refusal():
+    bucket, content = Bucket("account", "bucket", size_bytes_max=5), Content(b"abc", ())
+    written(bucket.objects["a", ""], content, 1, 2)
+    written(bucket.objects["a", ""], None, 3, 5)
+    bucket.objects["b", ""].start(content, 4)
+    assert bucket.may_exceed_quota(since=4)
+    assert not bucket.may_exceed_quota(since=6)
+
+
+@pytest.fixture
+def simulate_alone(monkeypatch):
+    """Run workloads on one device, without faults or other activities."""
+    monkeypatch.setattr(run, "ACTIVITIES", (activity.Buckets,))
+
+    def simulate(*workloads):
+        with ALONE.applied(), suffering().applied(), with_workloads(*workloads).applied():
+            return run.simulate(WITH_TIERS, STEPS)
+
+    return simulate
+
+
+@pytest.mark.slow
+def test_all_workloads_pass_without_faults(simulate_alone):
+    report = simulate_alone(*activity.WORKLOADS)
+    assert not report.violation
+    for operation in ("CompleteMultipartUpload", "DeleteAccount", "DeleteBucket", "CopyObject"):
+        assert report.outcomes[f"{operation}: done"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(8))
+def test_all_workloads_pass_under_faults(seed):
+    with with_workloads(*activity.WORKLOADS).applied():
+        assert not run.simulate(seed, STEPS).violation
+
+
+class Stored(Workload):
+    async def prepare(self):
+        await super().prepare()
+        upload = Upload(self.client, "key")
+        await upload.create({"x-amz-server-side-encryption": "AES256"})
+        await upload.complete()
+        await self.client.put_policy()
+
+    async def delete_hidden(self, name_of):
+        async def delete(store):
+            bucket = await store.container(self.account, self.bucket.name)
+            hidden = await store.container(self.account, name_of(bucket))
+            await store.delete_object(hidden, (await store.list_objects(hidden, Query()))[0].name)
+
+        with suppress(OutcomeUnknownError):  # the violation ends the disk process first
+            await self.client.run.cluster.workers[0].call(delete)
+        await trio.sleep(1)
+        raise AssertionError("the commit should have ended the run")
+
+
+class LostPart(Stored):
+    async def run_round(self):
+        await self.delete_hidden(parts_of)
+
+
+class LostPolicy(Stored):
+    async def run_round(self):
+        await self.delete_hidden(configuration_of)
+
+
+class LostKey(Stored):
+    async def run_round(self):
+        disk = self.client.run.cluster.machines[0].disk
+        update_cluster(
+            disk, DATA.root, lambda keys: replace(keys, encryption_secrets=("", "ab" * 32))
+        )
+        await self.client.put("other", {})
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("workload", "message"),
+    [
+        (LostPart, "needs the part"),
+        (LostPolicy, "needs the document policy"),
+        (LostKey, "version 1 of its master key was erased"),
+    ],
+)
+def test_a_loss_is_noticed_without_a_read(simulate_alone, workload, message):
+    assert message in simulate_alone(workload).violation
+
+
+class DeletedThroughSwift(Stored):
+    async def run_round(self):
+        await self.client.delete("key")
+        changes = [(self.bucket.existence, None), (self.bucket.documents["policy"], None)]
+        await self.client.send(Request("DeleteBucket", "DELETE", api=SWIFT), changes)
+
+
+@pytest.mark.slow
+def test_hidden_containers_that_nobody_sweeps_are_noticed(simulate_alone, monkeypatch):
+    assert not simulate_alone(DeletedThroughSwift).violation
+    monkeypatch.setattr(PartSweeper, "_next_container", lambda _: None)
+    assert "is left over" in simulate_alone(DeletedThroughSwift).violation
