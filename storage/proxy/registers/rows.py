@@ -95,7 +95,9 @@ class NameRows:
         """
         seen = {one.created: one for one in records if one.is_visible}
         head = seen[max(seen)] if seen else None
-        rows = [self.current(head, timestamp)]
+        # A failed write may have left a record of an earlier container with the same name.
+        seen = {at: one for at, one in seen.items() if one.container_id == self._container_id}
+        rows = [self.current(None if head is None else seen.get(head.created), timestamp)]
         newest = sorted(seen)[-VERSIONS_MAX:] if any(map(has_version_row, seen.values())) else ()
         for stamp in sorted({*created, *newest}):
             one = seen.get(stamp)
