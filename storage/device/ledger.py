@@ -5,6 +5,7 @@ The table `ledger` holds, in addition to the sums in `storage.model.sums`,
     "proof" ‖ ring                          when each range was last read and verified, or that an
                                             index entry in it was found damaged
     "damaged" ‖ policy ‖ hash ‖ write id    a record whose payload is missing or damaged
+    "listing-audit"                         the checkpoint of `storage.auditor.listing_audit`
 
 So undamaged objects need no entries. The key of a ring is the policy's number for objects, and the
 ring's name for all others.
@@ -43,6 +44,7 @@ from storage.model.versions import decode_entry
 
 TABLE = "ledger"
 PROOFS = b"proof"
+LISTING_AUDIT = b"listing-audit"
 PACKS = b"packs"
 """The key of the ring under which the audit of packs stores its dates."""
 UNSOUND = 1

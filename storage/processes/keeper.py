@@ -23,6 +23,8 @@ from atoll.world.direct import DirectDisk
 from storage.administration.settings import follow_settings
 from storage.auditor.dates import AuditAges
 from storage.auditor.duty import AuditDuty
+from storage.auditor.listing_audit import audit_listings
+from storage.auditor.row_check import WrongRow
 from storage.data_folder import StorageFolder
 from storage.device.probe import Probe, fail_deadly, probe
 from storage.duties.budget import Budget
@@ -111,6 +113,7 @@ class KeeperOptions:
         host_name: the node's name in the roster; by default the system's.
         run_job: runs a job, given its name.
         is_strict: whether an unexpected error of a job ends the keeper.
+        on_wrong_row: is called before the audit repairs a listing row.
     """
 
     probe: Probe = probe
@@ -119,6 +122,7 @@ class KeeperOptions:
     is_strict: bool = False
     reap_interval_s: float = 10.0
     sweep_interval_s: float = 10.0
+    on_wrong_row: Callable[[WrongRow], None] = lambda _: None
 
 
 async def main(context: RoleContext) -> None:
@@ -329,6 +333,7 @@ class Keeper:
         yield "inventory", self.write_inventories
         yield "sharder", self.shard_containers
         yield "auditor", self.audit
+        yield "auditor", self.audit_listings
         yield "reconstructor", self.reconstruct
         if self._node.identity.address or len(self._node.devices) > 1:
             yield "replicator", self.replicate
@@ -573,6 +578,16 @@ class Keeper:
         )
         self._facts["audits"] = duty.facts
         await duty.run()
+
+    async def audit_listings(self) -> None:
+        """The auditor: compare listing rows with records once per interval."""
+
+        def report(row: WrongRow) -> None:
+            self._count("rows_wrong", 1)
+            self._options.on_wrong_row(row)
+
+        interval_s = self._settings.audit_interval_s
+        await audit_listings(self._node, self.duties["auditor"], interval_s, report)
 
     def _count(self, action: str, count: int) -> None:
         """Count completed operations; the next round of any duty charges them to the budget."""

@@ -16,6 +16,7 @@ from typing import NamedTuple
 import trio
 
 from atoll.world import DiskError, DiskFullError, Random
+from storage.auditor.row_check import WrongRow
 from storage.data_folder import StorageFolder
 from storage.device.index_home import LINK_SUFFIX
 from storage.device.journal import Change
@@ -135,6 +136,7 @@ class FaultInjector:
         cut_power: cuts the power of a process's machine; set by the simulation.
         writer_step: may cause further faults in disk processes; set by the simulation.
         commit_checks: are called after each commit; added by the simulation.
+        check_wrong_row: is called when the audit finds a wrong row; set by the simulation.
     """
 
     def __init__(self, random: Random, devices: int, note: Callable[[str, str], None]) -> None:
@@ -146,6 +148,7 @@ class FaultInjector:
         self.counts = Counter(dict.fromkeys((*KINDS, *special), 0))
         self.writer_step: Callable[[Process, str, Path], None] = lambda *_: None
         self.commit_checks: list[Callable[[Commit], None]] = []
+        self.check_wrong_row: Callable[[WrongRow], None] = lambda _: None
         self.is_quiet = True
         self.slow_s: dict[int, float] = {}
         self._troubles = dict.fromkeys(range(devices), "")

@@ -10,6 +10,7 @@ import trio
 from atoll.roles import RoleContext
 from storage.node.node import Node
 from storage.processes.keeper import KeeperOptions, Work, run_keeper
+from storage.simulation.faults import FaultInjector
 
 NOT_SIMULATED = {
     "backup": "it reads volumes from the real disk; `atoll simulate --volumes` simulates backups",
@@ -20,7 +21,9 @@ BASIC_JOBS = ("rings", "commit-counts", "features")
 """These also run in the tests of single duties."""
 
 
-async def keep(context: RoleContext, node: Node, only: Collection[str] | None) -> None:
+async def keep(
+    context: RoleContext, node: Node, only: Collection[str] | None, faults: FaultInjector
+) -> None:
     """Run a keeper's jobs, or only some duties, until the node's devices change or it stops."""
 
     async def run_job(name: str, job: Work) -> None:
@@ -28,7 +31,13 @@ async def keep(context: RoleContext, node: Node, only: Collection[str] | None) -
             await job()
 
     options = KeeperOptions(
-        _survive, context.name, run_job, is_strict=True, reap_interval_s=2.0, sweep_interval_s=0.5
+        _survive,
+        context.name,
+        run_job,
+        is_strict=True,
+        reap_interval_s=2.0,
+        sweep_interval_s=0.5,
+        on_wrong_row=faults.check_wrong_row,
     )
     await run_keeper(context, node, trio.Event(), options)
 

@@ -342,7 +342,7 @@ class Machine:
     async def _keep(self, process: Process) -> None:
         context = self.context(process, 0)
         async with self.open_node(process, KEEPER_SLOT) as node:
-            await keep(context, node, DUTIES)
+            await keep(context, node, DUTIES, self._faults)
 
     def _opener(self, process: Process) -> OpenIndex:
         def opener(folder: Path, /, *, map_size_bytes: int, writable: bool, create: bool) -> Index:

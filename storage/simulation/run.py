@@ -33,6 +33,7 @@ from storage.simulation.slowness import Slowness
 from storage.simulation.standby import Standby
 from storage.simulation.transitions import Transitions
 from storage.simulation.workload import Client, count_clients, draw_mixture
+from storage.simulation.wrong_rows import AuditWatch, WrongRows
 
 DAYS = 2
 TIERS_EVERY = 5
@@ -86,6 +87,8 @@ ACTIVITIES: tuple[type[Activity], ...] = (
     Reshards,
     Transitions,
     Buckets,
+    AuditWatch,
+    WrongRows,
 )
 """All that a run may have besides its plain clients, machine faults and device operators."""
 

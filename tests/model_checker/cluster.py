@@ -46,6 +46,7 @@ SETTINGS = {
     "storage.request_deadline_s": 15,
     "storage.keeper_interval_s": 2,
     "storage.replication_interval_s": 10,
+    "storage.audit_interval_s": 120,
     "storage.shard_rows_max": 16,
     "storage.shard_interval_s": 3,
     "s3.lifecycle_interval_s": 8,

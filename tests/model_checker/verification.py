@@ -19,9 +19,11 @@ from tests.model_checker.reads import fingerprint, key_headers
 
 
 def check_logs(cluster: Cluster) -> None:
-    """No process has logged a traceback."""
+    """No process has logged a traceback, and the audit has not hidden a bug by repairing a row."""
     if tracebacks := [event["exception"] for event in cluster.events() if "exception" in event]:
         raise Violation("a process logged a traceback:\n" + "\n".join(tracebacks)[:8000])
+    if wrong := [event for event in cluster.events() if "a listing row is wrong" in str(event)]:
+        raise Violation(f"the audit found wrong listing rows: {wrong[:10]}")
 
 
 def check_contents(bucket: Bucket) -> None:
