@@ -178,6 +178,10 @@ class StorageSettings:
         high=3650 * 86400,
     )
 
+    def orphan_age_s(self) -> float:
+        """Return the age at which a write that nothing refers to counts as abandoned."""
+        return 2 * self.request_deadline_s
+
     def keeper_bytes_per_s(self, devices: int) -> int:
         """Return the bandwidth for the background work of a node with so many devices."""
         return self.keeper_bytes_per_s_max or max(devices, 4) * 64 * 2**20

@@ -19,17 +19,16 @@ from storage.fleet.move_orders import Order, end_order, find_order, open_orders,
 from storage.model.container import ContainerRecord, Move, Stage, is_same_stage
 from storage.model.errors import StoreError, UnavailableError
 from storage.model.fragments import map_of
-from storage.model.mutation import DropFragments, Mutation, WithdrawObject
 from storage.model.object import ObjectRecord, object_prefix
 from storage.model.reserved import parts_of, uploads_of
 from storage.placement.epochs import Epochs
 from storage.placement.voters import Placement
 from storage.proxy.agreement.leases import run_out
 from storage.proxy.agreement.quorum import blocking, majority
+from storage.proxy.garbage import Candidate, DeviceFragments, DeviceRecord
 from storage.proxy.store import Store
 from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
-from storage.writer.client import COMMIT_DEADLINE_S
 
 HANDS = 32
 """How many names are moved at the same time."""
@@ -303,23 +302,22 @@ class ContainerMover:
         """Remove all records of a name in a policy, from its voters and from one other device."""
         name_hash = self._store.hasher(container.account, container.name, name)
         prefix = object_prefix(policy, name_hash)
-        held: dict[int, list[ObjectRecord]] = {}
+        candidates: list[Candidate] = []
+        payloads: dict[bytes, ObjectRecord] = {}
         for number in {holder, *self._placement.object(policy, name_hash)}:
-            held[number] = await self._replicas[number].read(reads.RECORDS, prefix)
-        await self._store.migration.confirm_stage(container)  # or the records may be in use again
-        for record in {one.payload_id: one for some in held.values() for one in some}.values():
-            fragments = map_of(record)
-            if fragments is not None:
+            replica = self._replicas[number]
+            for record in await replica.read(reads.RECORDS, prefix):
+                candidates.append(DeviceRecord(replica, policy, name_hash, record))
+                payloads[record.payload_id] = record
+        for payload_id, record in payloads.items():
+            if (fragments := map_of(record)) is not None:
                 own = self._placement.fragments(policy, name_hash)
-                drop = DropFragments(policy, name_hash, record.payload_id)
                 # The record may name devices that have left the cluster.
-                for number in self._replicas.keys() & {*own, *fragments.devices}:
-                    await self._replicas[number].take([drop], COMMIT_DEADLINE_S)
-        for number, records in held.items():
-            asks: list[Mutation] = [
-                WithdrawObject(policy, name_hash, one.write_id, one.changed) for one in records
-            ]
-            await self._replicas[number].take(asks, COMMIT_DEADLINE_S)
+                candidates += [
+                    DeviceFragments(self._replicas[number], policy, name_hash, payload_id)
+                    for number in self._replicas.keys() & {*own, *fragments.devices}
+                ]
+        await self._store.migration.collect_copies(container, candidates)
 
 
 def _is_at(container: ContainerRecord, stage: Stage) -> bool:

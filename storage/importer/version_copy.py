@@ -19,7 +19,7 @@ from storage.model.reserved import parts_of
 from storage.model.timestamp import Timestamp, at_milliseconds, milliseconds
 from storage.proxy.engine import Attributes, BytesBody, Shown, Versioning
 from storage.proxy.manifest import Manifest, Segment
-from storage.proxy.multipart.parts import Parts, part_name, upload_prefix
+from storage.proxy.multipart.parts import Parts, part_name
 from storage.proxy.objects.grafts import Graft
 from storage.proxy.objects.put import NewObject
 from storage.proxy.policy_moves import change_at_home
@@ -113,10 +113,9 @@ class VersionCopy:
 
     async def discard_parts(self, upload_id: str) -> None:
         """Delete the parts that are stored so far."""
-        record = self.record
         with suppress(StoreError):  # the sweeper removes what is left
-            prefix = upload_prefix(record.name, upload_id)
-            await Parts(self.store).discard(await self.container(), prefix)
+            parts, bucket = Parts(self.store), await self.container()
+            await parts.drop(bucket, await parts.of_upload(bucket, self.record.name, upload_id))
 
     def _graft(self, container: ContainerRecord) -> Graft:
         record, guard = self.record, None if self.guard is None else partial(self.guard, container)

@@ -381,7 +381,7 @@ class Keeper:
     async def sweep_parts(self) -> None:
         """The sweeper: delete parts that no upload or object needs."""
         indexes = {number: device.index for number, device in self._node.devices.items()}
-        age_s_min = 2 * self._settings.request_deadline_s
+        age_s_min = self._settings.orphan_age_s()
         node, idle_s = self._node, self._settings.audit_interval_s
         sweeper = PartSweeper(self._world, node.store, node.placement, indexes, age_s_min, idle_s)
 

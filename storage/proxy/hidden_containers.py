@@ -8,7 +8,6 @@ harmless: no record of its own refers to it, and the sweeper removes it.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Final
@@ -16,21 +15,19 @@ from typing import Final
 from atoll.concurrency import gather
 from storage.model.container import ContainerRecord
 from storage.model.errors import (
-    ContainerMissingError,
     ContainerMovingError,
     ContainerNotEmptyError,
 )
 from storage.model.listing import Query
 from storage.model.reserved import (
     bucket_of_hidden,
+    bucket_of_payloads,
     hidden_of,
-    is_configuration,
     is_hidden_of,
 )
 from storage.model.tiers import tiers_of
 from storage.proxy.engine import Engine
-from storage.proxy.multipart.parts import Parts
-from storage.proxy.system_containers import delete_if_unchanged
+from storage.proxy.garbage import Collector, EmptyContainer, HiddenObject
 
 _PAGE: Final = 1000
 
@@ -58,31 +55,23 @@ async def purge_hidden(engine: Engine, account: str, name: str) -> int:
     container = await engine.container(account, name)
     if container is None:
         return 0
-    deleted, marker = 0, ""
-    while True:
-        names = [one.name for one in await engine.list_objects(container, Query(_PAGE, marker))]
-        # Only documents reuse their names. All other objects have a random part in theirs.
-        is_reused = is_configuration(name)
-        writes = await _write_ids(engine, container, names) if is_reused else {}
-        if await find_owner(engine, account, name) is not None:
-            return deleted
-        if not names:
-            break
-        if is_reused:
-            for document, write_id in writes.items():
-                await delete_if_unchanged(engine, container, document, write_id)
+    collector, deleted, marker, is_used = Collector(engine), 0, "", False
+
+    async def has_no_owner() -> bool:
+        nonlocal is_used
+        is_used = await find_owner(engine, account, name) is not None
+        return not is_used
+
+    while entries := await engine.list_objects(container, Query(_PAGE, marker)):
+        names = [entry.name for entry in entries]
+        if bucket_of_payloads(name):
+            candidates = [HiddenObject(container, unique, None) for unique in names]
         else:
-            await Parts(engine).delete(container, names)
-        deleted += len(names)
+            candidates = await collector.identify(container, names)
+        deleted += await collector.collect(candidates, has_no_owner)
+        if is_used:
+            return deleted
         marker = names[-1]  # deleted objects may stay listed for a while
-    # The sweeper tries again if it is not empty yet.
-    with suppress(ContainerMissingError, ContainerMovingError, ContainerNotEmptyError):
-        await engine.delete_container(account, name, container.is_same_generation)
+    with suppress(ContainerMovingError, ContainerNotEmptyError):  # the sweeper tries again
+        await collector.collect([EmptyContainer(container)], has_no_owner)
     return deleted
-
-
-async def _write_ids(
-    engine: Engine, container: ContainerRecord, names: Sequence[str]
-) -> dict[str, bytes]:
-    records = await gather(partial(engine.object, container), names)
-    return {record.name: record.write_id for record in records if record is not None}

@@ -45,6 +45,7 @@ from storage.proxy.engine import (
     Unseal,
     Versioning,
 )
+from storage.proxy.garbage import Collector
 from storage.proxy.imports import Imports
 from storage.proxy.listings.accounts import Accounts
 from storage.proxy.listings.containers import Containers
@@ -115,9 +116,10 @@ class Store:
         self.composites = Composites(self.containers.recent, self._find_segment)
         usages = Usages(context, self.containers, self.accounts)
         self.quotas = Quotas(context, Ledgers(self), usages)  # ledgers are objects of the store
-        self.migration = NameMigration(records, self.payloads)
+        self.collector = Collector(self)
+        self.migration = NameMigration(records, self.payloads, self.collector)
         self.deletions = Deletions(records)
-        self.tiers = TierObjects(records, self.containers, self.deletions)
+        self.tiers = TierObjects(records, self.containers, self.collector)
         self.encryption = StoreEncryption(lambda: self.features)
         self.puts = Puts(
             records, self.payloads, self.quotas, self.migration, self.tiers, self.encryption

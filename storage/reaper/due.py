@@ -134,7 +134,7 @@ async def _settle(due: Due, store: Store, replica: LocalReplica, report: DueRepo
     if due.kind == DueKind.RECLAIM_PARTS:
         account, container_name, name, _, upload_id = due.names
         reclaimer = PartReclaimer(store)
-        report.reclaimed += await reclaimer.reclaim(account, container_name, name, upload_id)
+        report.reclaimed += await reclaimer.release(account, container_name, name, upload_id)
         return True
     if due.kind == DueKind.RECLAIM_TIER:
         account, replaced, *fields = due.names

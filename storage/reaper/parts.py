@@ -9,7 +9,8 @@ only checks that the buckets still exist.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import Final
 
 from atoll.world import World
@@ -28,6 +29,7 @@ from storage.model.seal import DamagedError
 from storage.model.tiers import COMMIT_S_MAX, parse_tier_object
 from storage.model.timestamp import seconds
 from storage.placement.voters import Placement
+from storage.proxy.garbage import HiddenObject, OrphanCollector, Proof
 from storage.proxy.hidden_containers import find_owner, purge_hidden
 from storage.proxy.multipart.part_reclaim import PartReclaimer
 from storage.proxy.multipart.parts import Parts, initiated_ms, upload_of
@@ -37,6 +39,7 @@ from storage.proxy.store import Store
 CONTAINERS_PER_ROUND: Final = 1000
 UPLOADS_PER_ROUND: Final = 64
 TIER_OBJECTS_PER_ROUND: Final = 256
+TIER_AGE_S_MIN: Final = 3 * COMMIT_S_MAX
 
 
 class PartSweeper:
@@ -63,13 +66,12 @@ class PartSweeper:
         self._store = store
         self._placement = placement
         self._indexes = indexes
-        self._age_s_min = age_s_min
-        self._tier_age_s_min = max(age_s_min, 3 * COMMIT_S_MAX)
+        self._collector = OrphanCollector(store, age_s_min)
         self._gates = {
-            number: ScanGate(index, world.clock, self._tier_age_s_min, idle_interval_s)
+            number: ScanGate(index, world.clock, max(age_s_min, TIER_AGE_S_MIN), idle_interval_s)
             for number, index in indexes.items()
         }
-        self._is_idle = self._has_failed = False
+        self._is_idle = self._must_repeat = False
         self._reclaimer = PartReclaimer(store)
         self._parts = Parts(store)
         self._uploads = Uploads(store)
@@ -82,6 +84,9 @@ class PartSweeper:
 
         On cancel: a later call removes the rest.
         """
+        return sum(await self._collector.collect_due(isolate)) + await self._sweep_next()
+
+    async def _sweep_next(self) -> int:
         if self._container is None:
             self._container, self._marker = self._next_container(), ""
         container = self._container
@@ -93,9 +98,9 @@ class PartSweeper:
                 return await self._sweep(container)
         except BaseException:  # a cancellation, possibly in a group
             # The marker has passed the interrupted item, so even an idle device is swept again.
-            self._container, self._has_failed = container, True
+            self._container, self._must_repeat = container, True
             raise
-        self._has_failed = True
+        self._must_repeat = True
         return 0
 
     async def _sweep(self, container: ContainerRecord) -> int:
@@ -105,31 +110,28 @@ class PartSweeper:
         if self._is_idle or container.name == configuration_of(bucket):
             return 0
         if container.name == parts_of(bucket):
-            removed, is_done = await self._sweep_parts(container, bucket)
+            removed, is_done = 0, await self._sweep_parts(container, bucket)
         elif container.name == uploads_of(bucket):
             removed, is_done = await self._sweep_uploads(container, bucket)
         else:
-            removed, is_done = await self._sweep_tier(container)
+            removed, is_done = 0, await self._sweep_tier(container)
         self._container = None if is_done else container
         return removed
 
-    async def _sweep_parts(
-        self, container: ContainerRecord, bucket: ContainerRecord
-    ) -> tuple[int, bool]:
-        removed = 0
+    async def _sweep_parts(self, container: ContainerRecord, bucket: ContainerRecord) -> bool:
+        """Search the next uploads for unused parts; return whether they were the last."""
         for _ in range(UPLOADS_PER_ROUND):
             name = await self._parts.next_upload(container, self._marker)
             if name is None:
-                return removed, True
+                return True
             self._marker = name
             with isolate_object(container, name) as attempt:
                 key, upload_id = upload_of(name)
-                if self._is_old(upload_id):
-                    removed += await self._reclaimer.reclaim(
-                        bucket.account, bucket.name, key, upload_id
-                    )
-            self._has_failed |= attempt.has_failed
-        return removed, False
+                if self._collector.is_abandoned(initiated_ms(upload_id) / 1000):
+                    parts, proof = await self._reclaimer.find(bucket, key, upload_id)
+                    self._collect_later(attempt.item, parts, proof)
+            self._must_repeat |= attempt.has_failed
+        return False
 
     async def _sweep_uploads(
         self, container: ContainerRecord, bucket: ContainerRecord
@@ -142,32 +144,35 @@ class PartSweeper:
             self._marker = entry.name
             with isolate_object(container, entry.name) as attempt:
                 removed += await self._uploads.discard_foreign(container, bucket, entry.name)
-            self._has_failed |= attempt.has_failed
+            self._must_repeat |= attempt.has_failed
         return removed, len(entries) < UPLOADS_PER_ROUND
 
-    async def _sweep_tier(self, container: ContainerRecord) -> tuple[int, bool]:
-        """Remove tier objects that no record points to."""
+    async def _sweep_tier(self, container: ContainerRecord) -> bool:
+        """Search the next tier objects for unused ones; return whether they were the last."""
         account = container.account
-        if await self._store.container(account, container.name) is None:
-            return 0, True  # a crash left its record on a minority, or it was deleted
+        if (current := await self._store.container(account, container.name)) is None:
+            return True  # a crash left its record on a minority, or it was deleted
         query = Query(TIER_OBJECTS_PER_ROUND, self._marker)
         entries = await self._store.list_objects(container, query)
-        time = self._store.time
-        removed = 0
         for name, row in entries:
             self._marker = name
-            if row is not None and time.is_older(seconds(row.timestamp), self._tier_age_s_min):
+            if row and self._collector.is_abandoned(seconds(row.timestamp), TIER_AGE_S_MIN):
                 with isolate_object(container, name) as attempt:
                     target = parse_tier_object(container, name)
-                    removed += await self._store.tiers.reclaim(account, target)
-                self._has_failed |= attempt.has_failed
-        return removed, len(entries) < TIER_OBJECTS_PER_ROUND
+                    proof = partial(self._store.tiers.is_unused, account, target)
+                    if await proof():
+                        candidates = await self._collector.identify(current, [name])
+                        self._collect_later(attempt.item, candidates, proof)
+                self._must_repeat |= attempt.has_failed
+        return len(entries) < TIER_OBJECTS_PER_ROUND
 
-    def _is_old(self, upload_id: str) -> bool:
-        time = self._store.time
-        if not time.confirmed_s():
-            return False  # this node's clock alone would decide whether the object has expired
-        return time.is_older(initiated_ms(upload_id) / 1000, self._age_s_min)
+    def _collect_later(self, label: str, candidates: Sequence[HiddenObject], proof: Proof) -> None:
+        async def prove() -> bool | Sequence[bool]:
+            # Without a confirmed time, this node's clock alone decides what has expired.
+            return self._store.time.confirmed_s() > 0 and await proof()
+
+        self._collector.collect_later(label, candidates, prove)
+        self._must_repeat |= bool(candidates)  # the collector may fail, or have no capacity
 
     def _next_container(self) -> ContainerRecord | None:
         """Return the next hidden container, or None if this round's share has none.
@@ -180,8 +185,8 @@ class PartSweeper:
         if self._device >= len(numbers):
             self._device, self._key = 0, b""
         number = numbers[self._device]
-        if self._has_failed:
-            self._has_failed = False
+        if self._must_repeat:
+            self._must_repeat = False
             self._gates[number].repeat()
         try:
             if not self._key:

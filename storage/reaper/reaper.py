@@ -10,19 +10,16 @@ from storage.duties.failures import isolate, isolate_object
 from storage.model.account import TABLE, AccountRecord, read_account
 from storage.model.container import ContainerRecord
 from storage.model.errors import (
-    ContainerMissingError,
     ContainerMovingError,
     ContainerNotEmptyError,
     LockedError,
-    ObjectMissingError,
-    VersionMissingError,
 )
 from storage.model.index import Index, IndexFailedError
 from storage.model.listing import Query
-from storage.model.object import ObjectRecord
-from storage.model.row import Row
+from storage.model.object import NULL_VERSION
 from storage.model.seal import DamagedError
 from storage.model.version_rows import VersionQuery
+from storage.proxy.garbage import EmptyContainer, ListedObject, Proof
 from storage.proxy.store import Store
 
 PAGE = 1000
@@ -47,39 +44,29 @@ async def reap(store: Store, indexes: Iterable[Index]) -> int:
 
 async def _reap_container(store: Store, account: AccountRecord, container: ContainerRecord) -> int:
     """Remove a page of what a container holds, and the container itself once it is empty."""
-    reaped = 0
-    rows = await store.list_objects(container, Query(limit=PAGE))
-    if not await _is_deleted(store, account):
+    reaped, proof = 0, partial(_is_deleted, store, account)
+    if not await proof():
         return 0
-    for row in rows:
-        # It may have expired, or not be the null version.
-        with isolate_object(container, row.name), suppress(ObjectMissingError, LockedError):
-            await store.delete_object(container, row.name, partial(_must_be_listed, row.row))
-            reaped += 1
-    versions = await store.list_versions(container, VersionQuery(limit=PAGE))
-    if not await _is_deleted(store, account):
-        return reaped
-    for version in versions:
-        # Locks outlive the account.
-        with (
-            isolate_object(container, version.name, version.version),
-            suppress(VersionMissingError, LockedError),
-        ):
-            condition = partial(_must_be_listed, version.row)
-            await store.delete_version(container, version.name, version.version, condition)
-            reaped += 1
-    with suppress(ContainerMissingError, ContainerNotEmptyError, ContainerMovingError):
-        await store.delete_container(
-            container.account, container.name, container.is_same_generation
-        )
-        reaped += 1
+    for name, row in await store.list_objects(container, Query(limit=PAGE)):
+        if row is not None:
+            reaped += await _reap_object(
+                store, ListedObject(container, name, None, row.timestamp), proof
+            )
+    for entry in await store.list_versions(container, VersionQuery(limit=PAGE)):
+        if entry.row is not None:
+            version = ListedObject(container, entry.name, entry.version, entry.row.timestamp)
+            reaped += await _reap_object(store, version, proof)
+    with suppress(ContainerNotEmptyError, ContainerMovingError):
+        reaped += await store.collector.collect([EmptyContainer(container)], proof)
     return reaped
 
 
-def _must_be_listed(row: Row | None, record: ObjectRecord | None, /) -> None:
-    """Spare an object that was written after it was listed, because the account may exist again."""
-    if record is not None and (row is None or record.created > row.timestamp):
-        raise VersionMissingError(record.name)
+async def _reap_object(store: Store, candidate: ListedObject, proof: Proof) -> int:
+    container, name, version, _ = candidate
+    # Locks outlive the account.
+    with isolate_object(container, name, version or NULL_VERSION), suppress(LockedError):
+        return await store.collector.collect([candidate], proof)
+    return 0
 
 
 async def _is_deleted(store: Store, account: AccountRecord) -> bool:

@@ -17,6 +17,7 @@ from storage.model.index import IndexFailedError
 from storage.node.node import Node
 from storage.placement.rings_file import Stage
 from storage.proxy.erasure.repair import Repairs
+from storage.proxy.garbage import OrphanCollector
 from storage.reconstructor.reconstructor import ReconstructionReport, Reconstructor
 from storage.settings import StorageSettings
 
@@ -63,7 +64,9 @@ class ReconstructionDuty:
             node.store.time,
             node.placement,
             voters,
-            age_s_min=2 * settings.request_deadline_s,
+            collector=OrphanCollector(
+                node.store, settings.orphan_age_s(), settings.write_deadline_s
+            ),
             deadline_s=settings.write_deadline_s,
             pace=duty,
             epochs=node.epochs,
@@ -89,6 +92,7 @@ class ReconstructionDuty:
         while True:
             with isolate("the queue of missing fragments"):
                 self._note("debts", await self._reconstructor.settle_debts())
+            self._count("fragments_dropped", await self._reconstructor.collect_orphans())
             await rest(self._settings.keeper_interval_s)
 
     async def _sweep(self) -> None:

@@ -45,7 +45,7 @@ LOOKUPS_PER_DEVICE = 4
 REPAIRS_PER_DEVICE = 4
 REPAIRS_MAX = 32
 """For the whole node. Each holds one segment in memory, and a file of each of its fragments."""
-_SETTLED = (Finding.WHOLE, Finding.DROPPED)
+_SETTLED = (Finding.WHOLE, Finding.DROPPED, Finding.ORPHANED)
 _Coded = tuple[bytes, ObjectRecord]
 T = TypeVar("T")
 R = TypeVar("R")
@@ -143,6 +143,10 @@ class Reconstructor:
         await work_off([page for page in pages if page[1]], settle_page, len(pages))
         report.made = self._repairs.made - before
         return report
+
+    async def collect_orphans(self) -> int:
+        """Remove orphans whose wait has ended; return how many. On cancel: a sweep finds them."""
+        return sum(map(bool, await self._repairs.collector.collect_due(isolate)))
 
     async def _next_debts(self, number: int) -> list[FragmentDebt]:
         start = self._places.get(number, b"")

@@ -75,7 +75,9 @@ class ReplicationDuty:
             for number, device in node.devices.items()
         }
         self._returns = {
-            number: HandoffReturn(node.placement, node.replicas, device.replica, duty)
+            number: HandoffReturn(
+                node.placement, node.replicas, device.replica, duty, node.store.collector
+            )
             for number, device in node.devices.items()
         }
         self._forgetting = {

@@ -25,11 +25,12 @@ from storage.device.comparison import (
 from storage.duties.copying import copy_record
 from storage.duties.duty import Duty
 from storage.duties.failures import isolate
-from storage.model.mutation import Mutation, WithdrawObject
+from storage.model.mutation import Mutation
 from storage.model.object import Where, object_prefix, outranks
 from storage.model.sums import RANGES_SIZE_BYTES, ring_key, subrange_of
 from storage.placement.voters import Placement, of_range
 from storage.proxy.agreement.quorum import majority
+from storage.proxy.garbage import Collector, DeviceRecord, Proof
 from storage.proxy.payloads.copying import set_aside
 from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
@@ -69,6 +70,7 @@ class HandoffReturn:
         replicas: all devices of the cluster.
         local: the device.
         duty: is charged for what is moved.
+        collector: removes the records.
     """
 
     def __init__(
@@ -77,11 +79,13 @@ class HandoffReturn:
         replicas: Mapping[int, Replica],
         local: LocalReplica,
         duty: Duty,
+        collector: Collector,
     ) -> None:
         self._placement = placement
         self._replicas = replicas
         self._local = local
         self._duty = duty
+        self._collector = collector
 
     async def run_once(self, obsolete: ObsoleteRecords | None = None) -> ReturnReport:
         """Hand on all that belongs to other devices. On cancel: the next pass continues.
@@ -132,8 +136,7 @@ class HandoffReturn:
             needed = len(others) if needs_all else majority(len(others))
             async with aclosing(self._pages(policy, some)) as pages:
                 async for ours in pages:
-                    found = await obsolete.find(policy, ours, others, needed)
-                    is_clean &= found is not None and await self._drop(policy, found)
+                    is_clean &= await self._drop(policy, ours, obsolete, others, needed) is not None
         return is_clean
 
     async def _find_damaged_ranges(self, policy: int, mask: bytes) -> set[int]:
@@ -162,10 +165,28 @@ class HandoffReturn:
             held = {number: one for number, one in held.items() if theirs.get(number) != one}
         return sorted(held)
 
-    async def _drop(self, policy: int, copies: Sequence[Copy]) -> bool:
-        if copies:
+    async def _drop(
+        self,
+        policy: int,
+        copies: list[Copy],
+        obsolete: ObsoleteRecords | None,
+        voters: Sequence[Replica],
+        needed: int,
+    ) -> list[Copy] | None:
+        """Drop the obsolete records; return the others, or None if some may be left."""
+        if obsolete is None:
+            return copies
+        candidates = await obsolete.find(policy, copies, voters, needed)
+        if candidates is None:
+            return None
+
+        async def are_obsolete() -> bool:
             _OBSOLETE.reached()
-        return await self._withdraw(policy, copies)
+            return await obsolete.find(policy, candidates, voters, needed) == candidates
+
+        if await self._collect(policy, candidates, are_obsolete) < len(candidates):
+            return None
+        return [copy for copy in copies if copy not in candidates]
 
     async def _pages(self, policy: int, ranges: Sequence[int]) -> AsyncGenerator[list[Copy], None]:
         """Yield the records of some ranges, a bundle of whole names at a time."""
@@ -196,11 +217,10 @@ class HandoffReturn:
 
         async with aclosing(self._pages(policy, ranges)) as pages:
             async for ours in pages:
-                found = await obsolete.find(policy, ours, others, len(others)) if obsolete else []
-                if found is None or not await self._drop(policy, found):
+                kept = await self._drop(policy, ours, obsolete, others, len(others))
+                if kept is None:
                     report.foreign += len({one.name_hash for one in ours})
-                    continue
-                if kept := [one for one in ours if one not in found]:
+                else:
                     await self._return_names(policy, kept, voters, may_copy, report)
 
     async def _return_names(
@@ -211,13 +231,32 @@ class HandoffReturn:
         may_copy: _MayCopy,
         report: ReturnReport,
     ) -> None:
-        """Copy names to each voter; then remove those that all voters hold.
+        """Copy names to each voter; then remove those that all voters hold."""
+        report.foreign += len({copy.name_hash for copy in ours})
+        whole: set[bytes] = set()
+
+        async def are_on_all_voters() -> list[bool]:
+            whole.update(await self._push_to_all(policy, ours, voters, may_copy, report))
+            return [copy.name_hash in whole for copy in ours]
+
+        if await self._collect(policy, ours, are_on_all_voters):
+            _RETURNED.reached()
+            report.returned += len(whole)
+
+    async def _push_to_all(
+        self,
+        policy: int,
+        ours: Sequence[Copy],
+        voters: Sequence[int],
+        may_copy: _MayCopy,
+        report: ReturnReport,
+    ) -> set[bytes]:
+        """Copy names to each voter; return those that all voters hold.
 
         A name goes no further than the first voter that does not get all of it. Otherwise a damaged
         record that was never acknowledged could replace the acknowledged one on a majority.
         """
         whole = {one.name_hash for one in ours}
-        report.foreign += len(whole)
         for voter in voters:
             try:
                 whole = await self._push(policy, ours, self._replicas[voter], may_copy, report)
@@ -227,12 +266,9 @@ class HandoffReturn:
                     device=voter,
                     reason=str(error),
                 )
-                return
+                return set()
             ours = [one for one in ours if one.name_hash in whole]
-        is_noted = await self._pass_on_notes(policy, ours, voters)
-        if ours and is_noted and await self._withdraw(policy, ours):
-            _RETURNED.reached()
-            report.returned += len(whole)
+        return whole if await self._pass_on_notes(policy, ours, voters) else set()
 
     async def _pass_on_notes(
         self, policy: int, copies: Sequence[Copy], voters: Sequence[int]
@@ -306,18 +342,15 @@ class HandoffReturn:
                 whole.discard(copy.name_hash)
         return whole
 
-    async def _withdraw(self, policy: int, copies: Sequence[Copy]) -> bool:
-        """Remove records from the device; return whether that is known to be done."""
-        asks: list[Mutation] = [
-            WithdrawObject(policy, one.name_hash, one.record.write_id, one.record.changed)
-            for one in copies
+    async def _collect(self, policy: int, copies: Sequence[Copy], proof: Proof) -> int:
+        """Remove records from the device; return how many are known to be gone."""
+        candidates = [
+            DeviceRecord(self._local, policy, copy.name_hash, copy.record) for copy in copies
         ]
         try:
-            if asks:
-                await self._local.take(asks, COMMIT_DEADLINE_S)
+            return await self._collector.collect(candidates, proof)
         except (DeviceUnavailableError, CommitUnknownError):
-            return False
-        return True
+            return 0
 
 
 def _is_overlooked(copy: Copy) -> bool:

@@ -24,6 +24,7 @@ import storage.proxy.registers.registers
 import storage.sharder.copier
 import storage.simulation.pack_faults
 import storage.writer.conversion
+from atoll.cluster_time import ClusterTime
 from atoll.world import DiskError
 from atoll.world.memory_disk import MemoryBlockFile, MemoryDisk, MemoryFile
 from storage.auditor.auditor import Auditor
@@ -38,6 +39,7 @@ from storage.ledger.copy_count import Shape as CodedShape
 from storage.model.mutation import Outcome, PutRow, Status
 from storage.model.row import Counters
 from storage.model.shards import ShardMap
+from storage.model.waiting_list import WaitingList
 from storage.placement.rollback import CommitHistory
 from storage.proxy.agreement.quorum import Tally
 from storage.proxy.erasure.repair import Repairs
@@ -387,8 +389,11 @@ BUGS = {
         is_rare=True,
     ),
     "trusted-clock": Bug(
-        "a keeper tells the age of fragments by its own clock",
-        (Patch(Repairs, "_is_older", repair_bugs.trust_clock),),
+        "a keeper tells the age of fragments by its own clock, and does not wait",
+        (
+            Patch(ClusterTime, "is_older", repair_bugs.trust_clock),
+            Patch(WaitingList, "__init__", repair_bugs.skip_wait),
+        ),
         (
             delayed(Recorder, "store", before_s=3.0),
             CODED_WRITES,

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Any
 
-from atoll.world import wall_ms
+from atoll.world import wall_s
 from ring import Device
-from storage.model.mutation import DropFragments
-from storage.model.timestamp import milliseconds
 from storage.placement.out_marks import unmark
+from storage.proxy.garbage import DeviceFragments
+from storage.proxy.payloads.fanout import FAILURES
 from storage.simulation.patches import Real
 
 
@@ -17,9 +18,14 @@ def deem_young(_real: Real, *_arguments: Any) -> bool:
     return False
 
 
-def trust_clock(_real: Real, repairs: Any, timestamp: bytes, age_ms: float) -> bool:
+def trust_clock(_real: Real, time: Any, stamp_s: float, age_s: float) -> bool:
     """Tell the age of a write by this node's wall clock."""
-    return wall_ms(repairs._time._clock) - milliseconds(timestamp) > age_ms
+    return wall_s(time._clock) - stamp_s > age_s
+
+
+def skip_wait(real: Real, waiting: Any, clock: Any, _age_s: float) -> None:
+    """Let an orphan's second proof follow its first at once."""
+    real(waiting, clock, 0.0)
 
 
 def forget_weight(real: Real, device: Device) -> Device:
@@ -35,5 +41,8 @@ def wait_for_all(real: Real, rings: Any, placement: Any, nodes: Any, gone: Any =
 async def clear_targets(real: Real, repairs: Any, name: Any, record: Any, *rest: Any) -> Any:
     """Delete fragments on their target devices before restoring them."""
     for number, device in rest[-1].items():
-        await repairs._ask(device, DropFragments(name.policy, name.hash, record.payload_id, number))
+        replica = repairs._voters.replicas[device]
+        fragment = DeviceFragments(replica, name.policy, name.hash, record.payload_id, number)
+        with suppress(*FAILURES):
+            await repairs.collector.release([fragment], is_inferred=True)
     return await real(repairs, name, record, *rest)

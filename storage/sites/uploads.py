@@ -19,7 +19,12 @@ from storage.proxy.engine import Attributes, Engine
 from storage.proxy.multipart.errors import NoSuchUploadError
 from storage.proxy.multipart.multipart import Multipart
 from storage.proxy.multipart.part_reclaim import PartReclaimer
-from storage.proxy.multipart.parts import Parts, newest, upload_prefix
+from storage.proxy.multipart.parts import (
+    ATTEMPT_SIZE_BYTES,
+    Parts,
+    newest,
+    original_name,
+)
 from storage.proxy.multipart.uploads import Upload, UploadQuery, Uploads
 from storage.proxy.policy_moves import read_again
 from storage.proxy.system_containers import ensure_container
@@ -96,27 +101,46 @@ class UploadCopy:
         store, account = self._store, bucket.account
         with self._site.request():
             bucket = await read_again(store, bucket)
+            if not await self._is_standby(bucket):
+                return
             if await PartReclaimer(store).composites_of(bucket, upload.key, upload.id):
                 return  # it was completed here earlier, and an object needs its parts
             await ensure_container(store, account, uploads_of(bucket), bucket.policy)
             parts = await ensure_container(store, account, parts_of(bucket), bucket.policy)
+            copied = await self._prune(bucket, upload, names)
             await Uploads(store).create(bucket, upload)
-            prefix = upload_prefix(upload.key, upload.id)
-            await Parts(store).discard(bucket, prefix, set(names))
-        await gather(partial(self._part, parts), names, PARTS_AT_ONCE)
+        missing = [name for name in names if original_name(name) not in copied]
+        await gather(partial(self._part, parts), missing, PARTS_AT_ONCE)
+
+    async def _is_standby(self, bucket: ContainerRecord) -> bool:
+        """Return false once another command has promoted this site, and clients write here."""
+        current = await self._store.container(bucket.account, bucket.name)
+        return current is not None and current.is_read_only
+
+    async def _prune(
+        self, bucket: ContainerRecord, upload: Upload, names: Sequence[str]
+    ) -> set[str]:
+        """Delete the parts that the copy cannot use; return the original names of the others."""
+        parts = Parts(self._store)
+        stored = await parts.identify(bucket, await parts.of_upload(bucket, upload.key, upload.id))
+        local = await Uploads(self._store).find(bucket, upload.key, upload.id)
+        # If the upload has ended here, a stalled clean-up may still delete any of its parts.
+        usable = set(map(original_name, names)) if local and not local.completion else set()
+        unusable = [part for part in stored if original_name(part.name) not in usable]
+        await self._store.collector.collect(unusable, partial(self._is_standby, bucket))
+        return usable & {original_name(part.name) for part in stored}
 
     async def _part(self, parts: ContainerRecord, name: str) -> None:
-        parts = await read_again(self._store, parts)
-        stored = await self._store.trace_object(parts, name, NULL_VERSION)
-        if stored is not None and stored.is_data:
-            return
+        """Copy a part under a new name, which no clean-up can have chosen."""
         subject = Subject(parts.account, exported_name(parts.name), name, NULL_VERSION)
         if (state := await state_of(self._primary, subject)).value is None:
             return
-        local = ObjectRecord(*state.value)._replace(container=parts.name, container_id=parts.id)
-        replaces = stored.changed if stored else ZERO
+        suffix = self._store.world.random.randbytes(ATTEMPT_SIZE_BYTES).hex()
+        local = ObjectRecord(*state.value)._replace(
+            container=parts.name, container_id=parts.id, name=original_name(name) + suffix
+        )
         try:
-            await Versions(self._site).copy(self._primary, state, local, replaces)
+            await Versions(self._site).copy(self._primary, state, local, ZERO)
         except SourceError:
             if (await state_of(self._primary, subject)).value is not None:
                 raise

@@ -60,6 +60,7 @@ class LeftoverSweep:
 
     def run_once(self) -> None:
         """Continue the current pass, or start one if it is due. Blocks."""
+        self._leftovers.collect_due(FILES_PER_ROUND)
         if self._pass.folder >= FOLDERS and not self._start():
             return
         first, allowance = self._pass.folder, FILES_PER_ROUND
@@ -67,7 +68,7 @@ class LeftoverSweep:
             self._names = self._names or self._leftovers.candidates(folder, self._pass.since_ms)
             names, self._names = self._names[:allowance], self._names[allowance:]
             allowance -= len(names)
-            self._leftovers.check(names)
+            self._leftovers.collect_later(names)
             if self._names:
                 break
             self._pass = self._pass._replace(folder=folder + 1)

@@ -1,8 +1,9 @@
 """Removes payload files that a crash left behind, and that no record and no fragment names.
 
-A file is removed once its write id is older than any request can be. Only the disk process does
-this, in the same thread that stores records. So no record for the file can appear in between. A
-later one is refused, so a wrong clock can fail a write, but cannot lose an acknowledged one.
+A file is removed if its write id is older than any request can be, and a second check after a wait
+still finds no reference. Only the disk process does this, in the same thread that stores records.
+So no record for the file can appear between that check and the removal, which the collector of
+`storage.proxy.garbage` could not ensure. A later record is refused, and is not acknowledged here.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from storage.model.seal import DamagedError
 from storage.model.timestamp import TIMESTAMP_SIZE_BYTES, milliseconds
 from storage.model.trash import read_entry
 from storage.model.versions import find_write
+from storage.model.waiting_list import WaitingList
 
 FOLDERS = 256
 _SWEPT = Branch("payload: a file that no record names was removed")
@@ -49,11 +51,12 @@ class Leftovers:
         self._world = world
         self._remove = remove or payloads.remove
         self.age_ms_min = age_s_min * 1000
+        self._waiting = WaitingList[bytes](world.clock, age_s_min)
         self.removed = 0
 
     def run_once(self, folders: int = FOLDERS) -> int:
-        """Check the first so many folders; return how many files were removed. Blocks."""
-        return sum(self.check(self.candidates(number)) for number in range(folders))
+        """Clean the first so many folders of a stopped device; return how many files went."""
+        return sum(self._collect(self.candidates(number)) for number in range(folders))
 
     def candidates(self, folder: int, since_ms: int = 0) -> list[bytes]:
         """Return the names in a folder that are old enough, but not older than `since_ms`."""
@@ -68,13 +71,24 @@ class Leftovers:
                 names.append(name)
         return names
 
-    def check(self, names: Iterable[bytes]) -> int:
-        """Remove those of the files that nothing refers to; return how many. Blocks."""
-        removed = sum(map(self._settle, names))
-        self.removed += removed
-        return removed
+    def collect_later(self, names: Iterable[bytes]) -> None:
+        """Start the wait of those files that nothing refers to. Blocks."""
+        for name in filter(self._is_orphan, names):
+            self._waiting.add(name.hex(), name)
 
-    def _settle(self, file_name: bytes) -> bool:
+    def collect_due(self, count_max: int) -> int:
+        """Remove files that are still orphans after their wait; return how many. Blocks."""
+        return self._collect(self._waiting.take_due(count_max).values())
+
+    def _collect(self, names: Iterable[bytes]) -> int:
+        before = self.removed
+        for name in filter(self._is_orphan, names):
+            self._remove(name)
+            self.removed += 1
+            _SWEPT.reached()
+        return self.removed - before
+
+    def _is_orphan(self, file_name: bytes) -> bool:
         name = file_name.hex()
         try:
             about = read_description(self._payloads.disk, self._payloads.path(file_name))
@@ -85,11 +99,7 @@ class Leftovers:
             return False
         except (DamagedError, DiskError, FileNotFoundError):
             return False  # it is unknown whether a record names it, so it stays
-        if is_named:
-            return False
-        self._remove(file_name)
-        _SWEPT.reached()
-        return True
+        return not is_named
 
     def _is_named(self, prefix: bytes, file_name: bytes, write_id: bytes) -> bool:
         """Tell whether a record, the table of fragments or the trash names the file."""

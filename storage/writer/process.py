@@ -183,7 +183,7 @@ async def _serve(
     is_active = LocalRecord(world, context.data).is_active
     upkeep = PackUpkeep(index, writer, service, partial(is_active, PACKS))
     trash = TrashUpkeep(folder.payloads, writer, service, partial(is_active, TRASH))
-    age_s_min = 2 * settings.request_deadline_s
+    age_s_min = settings.orphan_age_s()
     leftovers = Leftovers(index, folder.payloads, world, age_s_min, trash.discard_file)
     sweep = LeftoverSweep(world, folder.root, index, leftovers, settings.audit_interval_s)
 

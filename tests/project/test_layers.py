@@ -85,6 +85,7 @@ ROOMS = {
         "system_containers",
         "agreement",
         "payloads",
+        "garbage",
         "registers",
         "erasure",
         "listings",

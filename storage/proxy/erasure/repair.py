@@ -10,7 +10,9 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
 from enum import Enum
+from functools import partial
 from typing import Protocol
 
 import trio
@@ -27,16 +29,16 @@ from storage.model.fragments import (
     file_name,
     map_of,
 )
-from storage.model.mutation import DropFragments, Mutation
 from storage.model.object import TIER, ObjectRecord, describe_payload, object_prefix, outranks
-from storage.model.policies import Policy
 from storage.model.timestamp import milliseconds, seconds
+from storage.model.trash import is_inferred
 from storage.placement.epochs import Epochs
 from storage.placement.voters import Placement
 from storage.proxy.agreement.name import Name
 from storage.proxy.agreement.quorum import majority
 from storage.proxy.agreement.voters import Voters
 from storage.proxy.erasure.reading import FragmentReader, TooFewFragmentsError
+from storage.proxy.garbage import DeviceFragments, OrphanCollector
 from storage.proxy.payloads.fanout import FAILURES
 from storage.replica import reads
 from storage.replica.fragment_upload import publish_fragment
@@ -73,6 +75,8 @@ class Finding(Enum):
     """It is not known yet whether the write counts, or its record turned out to be outdated."""
     UNREFERENCED = "unreferenced"
     """No voter has a record of the write, but it is too young for its fragments to be removed."""
+    ORPHANED = "orphaned"
+    """No voter has a record of the write. Its fragments are removed if that still holds later."""
 
 
 class Repairs:
@@ -82,14 +86,13 @@ class Repairs:
         time: tells the age of a write, even if a clock is wrong.
         placement: the rings.
         voters: the devices.
-        age_s_min: a younger write may still be under way.
+        collector: removes fragments.
         deadline_s: for a device's answer to a write.
         pace: limits the bytes that are moved.
         epochs: tracks which rings the requests of this process use.
 
     Attributes:
         made: fragments restored so far.
-        dropped: writes whose fragments were removed so far.
     """
 
     def __init__(
@@ -98,7 +101,7 @@ class Repairs:
         placement: Placement,
         voters: Voters,
         *,
-        age_s_min: float,
+        collector: OrphanCollector,
         deadline_s: float,
         pace: Pace,
         epochs: Epochs | None = None,
@@ -107,24 +110,22 @@ class Repairs:
         self._time = time
         self._placement = placement
         self._voters = voters
-        self._age_ms_min = 1000 * age_s_min
+        self.collector = collector
         self._resend_ms_max = 1000 * RESENDS_MAX * deadline_s
         self._deadline_s = deadline_s
         self._pace = pace
         self.made = 0
-        self.dropped = 0
 
     async def settle(self, debt: FragmentDebt) -> Finding:
         """Find out whether a write counts, then repair or remove its fragments. Safe to repeat.
 
         On cancel: a later call does the rest.
         """
-        policy = self._placement.erasure(debt.policy)
-        if policy is None:
+        if self._placement.erasure(debt.policy) is None:
             return Finding.UNSETTLED  # its ring has not arrived here yet
         # Both ages are taken first: the voters' answers are final only if the writer had ended.
         may_resend = bool(debt.created) and not self._is_older(debt.created, self._resend_ms_max)
-        has_ended = self._is_older(debt.write_id, self._age_ms_min)
+        has_ended = self.collector.is_abandoned(seconds(debt.write_id))
         if debt.is_of_replaced and may_resend:
             return Finding.UNSETTLED  # its writer may send the record again, with a new timestamp
         try:
@@ -138,11 +139,65 @@ class Repairs:
         successors = sum(_is_past(records, debt, holders) for records in found.values())
         may_return = len(found) < len(voters) and self._may_return(debt, found, needed)
         is_past = successors >= needed and not may_resend and not may_return
-        is_unknown = not holders and len(found) == len(voters)
-        if not is_past and not (is_unknown and has_ended):
-            return Finding.UNREFERENCED if is_unknown else Finding.UNSETTLED
-        await self._drop(debt, policy)
-        return Finding.DROPPED
+        if is_past:
+            await self._drop_replaced(debt, found)
+            return Finding.DROPPED
+        if holders or len(found) < len(voters):
+            return Finding.UNSETTLED
+        return await self._drop_orphan(debt) if has_ended else Finding.UNREFERENCED
+
+    async def _drop_replaced(
+        self, debt: FragmentDebt, found: Mapping[int, Sequence[ObjectRecord]]
+    ) -> None:
+        """Remove a write's fragments. A device that is away finds its own in a later sweep."""
+        _DROPPED.reached()
+        own = self._placement.fragments(debt.policy, debt.name_hash)
+        candidates = self._candidates(debt, {*own, *debt.devices})
+        # The fragments follow their record, if that went to the trash.
+        was_inferred = any(is_inferred(record) for records in found.values() for record in records)
+        with suppress(*FAILURES):
+            await self.collector.release(candidates, is_inferred=was_inferred)
+
+    async def _drop_orphan(self, debt: FragmentDebt) -> Finding:
+        """Hand the fragments of an abandoned write to the collector.
+
+        Two kinds do not wait there: misplaced fragments, for which a ring change may be waiting,
+        and remains that are too few to be read.
+        """
+        own = self._placement.fragments(debt.policy, debt.name_hash)
+        known = await self._known(debt.prefix, debt.write_id, {*own, *debt.devices})
+        stored = [(device, fragment) for device in sorted(known) for fragment in known[device]]
+        is_unreadable = known.keys() >= set(own) and all(
+            len(stored) < fragment.layout.data_count for _, fragment in stored
+        )
+        now: list[DeviceFragments] = []
+        later: list[DeviceFragments] = []
+        for device, fragment in stored:
+            is_urgent = is_unreadable or own[fragment.number] != device
+            (now if is_urgent else later).extend(self._candidates(debt, {device}, fragment.number))
+        proof = partial(self._is_unknown, debt)
+        with suppress(*FAILURES):
+            if await self.collector.collect(now, proof) < len(now):
+                return Finding.UNSETTLED
+        self.collector.collect_later(f"fragments {debt.key.hex()}", later, proof)
+        return Finding.ORPHANED if later else Finding.DROPPED
+
+    async def _is_unknown(self, debt: FragmentDebt) -> bool:
+        """Return whether every voter answers that it has no record of a write."""
+        try:
+            voters, found = await self._read_records(debt)
+        except UnavailableError:
+            return False
+        return len(found) == len(voters) and not _records_of_write(found, debt.write_id)
+
+    def _candidates(
+        self, debt: FragmentDebt, devices: set[int], number: int | None = None
+    ) -> list[DeviceFragments]:
+        replicas = self._voters.replicas
+        return [
+            DeviceFragments(replicas[device], debt.policy, debt.name_hash, debt.write_id, number)
+            for device in sorted(devices & replicas.keys())
+        ]
 
     async def _read_records(
         self, debt: FragmentDebt
@@ -156,7 +211,7 @@ class Repairs:
 
     async def _is_superseded(self, prefix: bytes, record: ObjectRecord) -> bool:
         """Return whether a majority confirms that a record was deleted or replaced."""
-        debt = FragmentDebt(prefix + record.payload_id, b"", record.created, record.is_null, ())
+        debt = _debt_of_record(prefix, record)
         try:
             voters, found = await self._read_records(debt)
         except UnavailableError:
@@ -217,26 +272,29 @@ class Repairs:
             known = dict(sorted(known.items(), key=lambda item: item[0] not in others))
         targets = _targets(own, known, gone)
         made = await self._make(name, record, fragments, targets)
+        debt, duplicates = _debt_of_record(prefix, record), []
         for number, device in enumerate(own):
             if device in _holders(known, number) or (number in made and targets[number] == device):
-                for other in _copies(known, number) - {device}:
-                    ask = DropFragments(name.policy, name.hash, record.payload_id, number)
-                    await self._remove_duplicate(other, ask, epoch)
+                duplicates += self._candidates(debt, _copies(known, number) - {device}, number)
+        await self._remove_duplicates(duplicates, epoch)
         count = sum(bool(number in made or _holders(known, number)) for number in numbers)
         if count < fragments.data_count and known.keys() >= set(own):
             # The record may come from a voter that missed a change, or from before the change.
             return Finding.UNSETTLED if await self._is_superseded(prefix, record) else Finding.LOST
         return Finding.WHOLE if count == len(numbers) else Finding.SHORT
 
-    async def _remove_duplicate(self, device: int, ask: DropFragments, epoch: int) -> None:
-        """Remove a second copy, unless a node with other rings may be removing the first.
+    async def _remove_duplicates(self, duplicates: Sequence[DeviceFragments], epoch: int) -> None:
+        """Remove second copies, unless a node with other rings may be removing the first ones.
 
         The sweep at the end of the ring change removes what stays.
         """
-        if epoch == self._epochs.current and not self._placement.is_changing:
-            _RETURNED.reached()
-            with self._epochs.request():
-                await self._ask(device, ask)
+
+        async def are_rings_unchanged() -> bool:
+            return epoch == self._epochs.current and not self._placement.is_changing
+
+        with self._epochs.request(), suppress(*FAILURES):
+            if await self.collector.collect(duplicates, are_rings_unchanged):
+                _RETURNED.reached()
 
     async def _make(
         self,
@@ -341,29 +399,6 @@ class Repairs:
                 nursery.start_soon(ask, device)
         return known
 
-    async def _drop(self, debt: FragmentDebt, policy: Policy) -> None:
-        """Remove all fragments of a write.
-
-        A device that is away keeps its fragments for now. When it is back, its node's sweep finds
-        them.
-        """
-        _DROPPED.reached()
-        own = self._placement.fragments(policy.number, debt.name_hash)
-        ask = DropFragments(policy.number, debt.name_hash, debt.write_id)
-        async with trio.open_nursery() as nursery:
-            for device in {*own, *debt.devices}:
-                nursery.start_soon(self._ask, device, ask)
-        self.dropped += 1
-
-    async def _ask(self, device: int, ask: Mutation) -> None:
-        replica = self._voters.replicas.get(device)
-        if replica is None:
-            return
-        try:
-            await replica.commit([ask], self._deadline_s)
-        except FAILURES:
-            return
-
     def _name(self, prefix: bytes) -> Name:
         policy, name_hash = int.from_bytes(prefix[:2]), prefix[2:]
         return Name(policy, name_hash, self._placement.object(policy, name_hash))
@@ -376,6 +411,10 @@ def debt_of(fragment: Fragment, device: int) -> FragmentDebt:
     """Return a debt for a fragment that needs attention, but for which no device has a debt."""
     prefix = object_prefix(fragment.policy, fragment.name_hash)
     return FragmentDebt(prefix + fragment.write_id, b"", b"", is_null=False, devices=(device,))
+
+
+def _debt_of_record(prefix: bytes, record: ObjectRecord) -> FragmentDebt:
+    return FragmentDebt(prefix + record.payload_id, b"", record.created, record.is_null, ())
 
 
 def _records_of_write(

@@ -51,12 +51,12 @@ from storage.proxy.multipart.errors import NoSuchUploadError
 from storage.proxy.multipart.gated_body import GatedBody
 from storage.proxy.multipart.part_reclaim import PartReclaimer
 from storage.proxy.multipart.parts import (
+    ATTEMPT_SIZE_BYTES,
     PART_NUMBER_MAX,
     Part,
     Parts,
     newest,
     part_name,
-    upload_prefix,
 )
 from storage.proxy.multipart.selection import PartSelection
 from storage.proxy.multipart.uploads import (
@@ -223,7 +223,8 @@ class Multipart:
                 self._clock.observe(attempt.written)  # so that this attempt is newer
             return attempts
 
-        name = part_name(upload.key, upload.id, number, self._world.random.randbytes(8))
+        attempt_id = self._world.random.randbytes(ATTEMPT_SIZE_BYTES)
+        name = part_name(upload.key, upload.id, number, attempt_id)
         if STORAGE_CLASS in upload.attributes.system:  # it selects the policy of the part
             storage_class = {STORAGE_CLASS: upload.attributes.system[STORAGE_CLASS]}
             attributes = attributes._replace(system={**attributes.system, **storage_class})
@@ -363,10 +364,14 @@ class Multipart:
                     raise NoSuchUploadError(upload_id)
             if held.completion is not None:
                 raise NoSuchUploadError(upload_id)
+            aborted = self._clock.now()
             if await self._uploads.delete(bucket, held):
                 break
-        prefix = upload_prefix(key, upload_id)
-        await self._parts.discard(bucket, prefix)
+        attempts = await self._parts.of_upload(bucket, key, upload_id)
+        if held.state is UploadState.OPEN and all(part.written < aborted for part in attempts):
+            await self._parts.drop(bucket, attempts)
+        else:  # a completion may have used them, or a switch of sites has copied the upload again
+            await self.reclaim_parts(bucket.account, bucket.name, key, upload_id)
 
     async def _claim(
         self, bucket: ContainerRecord, held: Upload, selection: PartSelection

@@ -7,6 +7,9 @@ Every step is safe to repeat, and may be interrupted at any point.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from functools import partial
+from itertools import compress
 from typing import Final
 
 from storage.model.container import ContainerRecord
@@ -18,8 +21,9 @@ from storage.model.object import ObjectRecord
 from storage.model.version_rows import VersionQuery
 from storage.proxy.agreement.request_scope import advance_request_time
 from storage.proxy.engine import Engine
+from storage.proxy.garbage import Collector, HiddenObject, Proof
 from storage.proxy.manifest import Manifest
-from storage.proxy.multipart.parts import Parts, upload_prefix
+from storage.proxy.multipart.parts import Part, Parts, upload_prefix
 from storage.proxy.multipart.uploads import Uploads
 
 _PAGE: Final = 1000
@@ -95,21 +99,51 @@ class PartReclaimer:
             query = query._replace(key_marker=key, version_marker=entries[-1].version)
 
     async def reclaim(self, account: str, bucket: str, key: str, upload_id: str) -> int:
-        """Remove the unneeded parts of an upload; return how many.
+        """Move the unneeded parts of an upload to the trash; return how many.
 
         On cancel: some are removed.
 
         Raises:
             StoreError: something could not be read, so the parts that may be needed stay.
         """
-        prefix = upload_prefix(key, upload_id)
         record = await self._engine.container(account, bucket)
         if record is None:
             return 0  # the sweeper purges the hidden containers of a deleted bucket
-        advance_request_time()  # the container of uploads must not be older than the bucket
-        upload = await self._uploads.find(record, key, upload_id)
-        if upload is not None and upload.completion is None:
+        return await Collector(self._engine).collect(*await self.find(record, key, upload_id))
+
+    async def release(self, account: str, bucket: str, key: str, upload_id: str) -> int:
+        """Do what `reclaim` does, without the trash, after a client has deleted the object."""
+        record = await self._engine.container(account, bucket)
+        if record is None:
             return 0
-        composites = await self.composites_of(record, key, upload_id)
-        keep = {part.name for _, manifest in composites for part in manifest.segments}
-        return await self._parts.discard(record, prefix, keep)
+        return await self._parts.drop(record, await self._unused(record, key, upload_id))
+
+    async def find(
+        self, bucket: ContainerRecord, key: str, upload_id: str
+    ) -> tuple[list[HiddenObject], Proof]:
+        """Return the unneeded parts of an upload, and the proof that they still are."""
+        candidates = await self._parts.identify(bucket, await self._unused(bucket, key, upload_id))
+        names = [part.name for part in candidates]
+        return candidates, partial(self._are_unused, bucket, key, upload_id, names)
+
+    async def _unused(self, bucket: ContainerRecord, key: str, upload_id: str) -> list[Part]:
+        advance_request_time()  # the container of parts must not be older than the bucket
+        parts = await self._parts.of_upload(bucket, key, upload_id)
+        if not parts:
+            return []
+        answers = await self._are_unused(bucket, key, upload_id, [part.name for part in parts])
+        return list(compress(parts, answers))
+
+    async def _are_unused(
+        self, bucket: ContainerRecord, key: str, upload_id: str, names: Sequence[str]
+    ) -> list[bool]:
+        current = await self._engine.container(bucket.account, bucket.name)
+        if current is None:
+            return [False] * len(names)
+        advance_request_time()  # the container of uploads must not be older than the bucket
+        upload = await self._uploads.find(current, key, upload_id)
+        if upload is not None and upload.completion is None:
+            return [False] * len(names)
+        composites = await self.composites_of(current, key, upload_id)
+        used = {part.name for _, manifest in composites for part in manifest.segments}
+        return [name not in used for name in names]

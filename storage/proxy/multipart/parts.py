@@ -2,29 +2,31 @@
 
 A part is named `key NUL upload-id / number / attempt`. Uploading a part again creates another
 object, and the newest one counts. So a part that a completion has chosen can never be replaced.
+No name is used twice, not even for another site's copy, so a deletion by name hits only one write.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 import trio
 
 from atoll.concurrency import gather
 from storage.model.container import ContainerRecord
-from storage.model.errors import ContainerMissingError, ObjectMissingError, StoreError
+from storage.model.errors import ContainerMissingError
 from storage.model.listing import Query
 from storage.model.object import ObjectRecord
 from storage.model.reserved import parts_of
 from storage.model.timestamp import TIMESTAMP_SIZE_BYTES, milliseconds
 from storage.proxy.engine import Attributes, Body, Engine
+from storage.proxy.garbage import Collector, HiddenObject
 from storage.proxy.system_containers import ensure_container
 
 PART_NUMBER_MAX: Final = 10_000
+ATTEMPT_SIZE_BYTES: Final = 8
 _PAST_ATTEMPTS: Final = "~"  # sorts after every attempt
 _PAGE: Final = 1000
-_DELETIONS_AT_ONCE: Final = 16
 _READS_AT_ONCE: Final = 256
 
 
@@ -59,6 +61,11 @@ def initiated_ms(upload_id: str) -> int:
 def part_name(key: str, upload_id: str, number: int, attempt: bytes) -> str:
     """Return the object name for an attempt at a part."""
     return _number_prefix(key, upload_id, number) + attempt.hex()
+
+
+def original_name(name: str) -> str:
+    """Return the name that a part got when a client uploaded it. Copies append to that."""
+    return name[: name.rindex("/") + 1 + 2 * ATTEMPT_SIZE_BYTES]
 
 
 def _number_prefix(key: str, upload_id: str, number: int) -> str:
@@ -119,11 +126,25 @@ class Parts:
             container, name, attributes, body, size_bytes=size_bytes, etag=etag
         )
 
-    async def drop(self, bucket: ContainerRecord, attempts: Iterable[Part]) -> None:
-        """Delete attempts that a newer one replaces. Only while no completion can see them."""
+    async def drop(self, bucket: ContainerRecord, attempts: Iterable[Part]) -> int:
+        """Free attempts that a client has replaced or deleted; return how many.
+
+        No completion may be able to see them. On cancel: some are deleted.
+        """
         container = await self._container(bucket)
-        if container is not None:
-            await self.delete(container, [one.name for one in attempts])
+        if container is None:
+            return 0
+        garbage = [HiddenObject(container, part.name, None) for part in attempts]
+        return await Collector(self._engine).release(garbage)
+
+    async def identify(
+        self, bucket: ContainerRecord, attempts: Sequence[Part]
+    ) -> list[HiddenObject]:
+        """Return the attempts that still exist as candidates for the collector."""
+        container = await self._container(bucket) if attempts else None
+        if container is None:
+            return []
+        return await Collector(self._engine).identify(container, [part.name for part in attempts])
 
     async def of_upload(
         self, bucket: ContainerRecord, key: str, upload_id: str, after: int = 0, limit: int = 0
@@ -137,7 +158,7 @@ class Parts:
         container = await self._container(bucket)
         if container is None:
             return []
-        marker = _number_prefix(key, upload_id, after) + _PAST_ATTEMPTS
+        marker = _number_prefix(key, upload_id, after) + _PAST_ATTEMPTS if after else ""
         found: list[Part] = []
         while True:
             page = await self._list(container, upload_prefix(key, upload_id), marker)
@@ -161,26 +182,6 @@ class Parts:
         records = await gather(read, parts, _READS_AT_ONCE)
         return {part: one for part, one in zip(parts, records, strict=True) if one is not None}
 
-    async def discard(
-        self, bucket: ContainerRecord, prefix: str, keep: Collection[str] = ()
-    ) -> int:
-        """Delete all attempts whose names begin with a prefix, except some; return how many.
-
-        On cancel: some are deleted.
-        """
-        container = await self._container(bucket)
-        if container is None:
-            return 0
-        discarded, marker = 0, ""
-        while True:
-            page = await self._list(container, prefix, marker)
-            names = [part.name for part in page if part.name not in keep]
-            await self.delete(container, names)
-            discarded += len(names)
-            if len(page) < _PAGE:
-                return discarded
-            marker = page[-1].name
-
     async def next_upload(self, container: ContainerRecord, marker: str) -> str | None:
         """Return the name of the first part that follows all parts of an upload.
 
@@ -199,23 +200,3 @@ class Parts:
             for entry in entries
             if entry.row is not None
         ]
-
-    async def delete(self, container: ContainerRecord, names: Iterable[str]) -> None:
-        """Delete objects, several at once. Those that are gone already are ignored."""
-        gate = trio.CapacityLimiter(_DELETIONS_AT_ONCE)
-        failures: list[StoreError] = []
-
-        async def delete(name: str) -> None:
-            async with gate:
-                try:
-                    await self._engine.delete_object(container, name, is_exact=False)
-                except (ObjectMissingError, ContainerMissingError):
-                    return
-                except StoreError as error:
-                    failures.append(error)
-
-        async with trio.open_nursery() as nursery:
-            for name in names:
-                nursery.start_soon(delete, name)
-        if failures:
-            raise failures[0]

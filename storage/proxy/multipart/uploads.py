@@ -29,6 +29,7 @@ from storage.model.listing import Query
 from storage.model.object import ObjectRecord
 from storage.model.reserved import uploads_of
 from storage.proxy.engine import Attributes, BytesBody, Engine, Lookup, PreparedAmendment
+from storage.proxy.garbage import Collector, HiddenObject
 from storage.proxy.multipart.checksums import ChecksumAlgorithm, ChecksumPlan, ChecksumType
 from storage.proxy.multipart.parts import initiated_ms
 
@@ -274,12 +275,13 @@ class Uploads:
         record = await self._engine.object(container, name)
         if record is None or _from_record(record).bucket_id == bucket.id:
             return False
-        current = await self._engine.container(bucket.account, bucket.name)
-        if current is not None and current.id != bucket.id:
-            return False  # the upload may belong to a later bucket
-        with suppress(ObjectMissingError):
-            await self._engine.delete_object(container, name)
-        return True
+
+        async def has_no_successor() -> bool:  # to which the upload might belong
+            current = await self._engine.container(bucket.account, bucket.name)
+            return current is None or current.id == bucket.id
+
+        candidate = HiddenObject(container, name, record.write_id)
+        return await Collector(self._engine).collect([candidate], has_no_successor) > 0
 
     async def list(self, bucket: ContainerRecord, query: UploadQuery) -> UploadPage:
         """List uploads that are not completed."""

@@ -10,7 +10,7 @@ read.
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from typing import cast
 
 import trio
@@ -24,7 +24,7 @@ from storage.model.errors import (
     PayloadLostError,
     UnavailableError,
 )
-from storage.model.mutation import Authority, Mutation, PutObject, WithdrawObject
+from storage.model.mutation import Authority, Mutation, PutObject
 from storage.model.object import (
     FRAGMENTS,
     PAYLOAD,
@@ -39,11 +39,14 @@ from storage.proxy.agreement.ballots import OutvotedError
 from storage.proxy.agreement.name import Name
 from storage.proxy.agreement.quorum import Tally, Verdict, majority
 from storage.proxy.engine import Trailer
+from storage.proxy.garbage import Candidate, Collector, DeviceRecord
 from storage.proxy.objects.stored import StoredPayloads
+from storage.proxy.payloads.fanout import FAILURES
 from storage.proxy.registers.forwarding import forward
 from storage.proxy.registers.records import Records
 from storage.proxy.registers.writes import Target
 from storage.replica import reads
+from storage.replica.interface import Replica
 
 Held = Mapping[int, Sequence[ObjectRecord]]
 """Records by device."""
@@ -58,7 +61,8 @@ log = get_logger()
 class NameMigration:
     """Moves the names of one store."""
 
-    def __init__(self, records: Records, payloads: StoredPayloads) -> None:
+    def __init__(self, records: Records, payloads: StoredPayloads, collector: Collector) -> None:
+        self._collector = collector
         self._clock = records.context.clock
         self._hasher = records.context.hasher
         self._containers = records.containers
@@ -101,7 +105,7 @@ class NameMigration:
                     self._clock.observe(newest)
                     continue  # this clock is behind: the mark would be older than the records
                 lacking = _lacking(here, there, majority(len(new.name.voters)), lost)
-                stale = _stale(new.name, here, there)
+                stale = _stale(new.name, here, there, self._voters.replicas)
                 if not lacking and not stale:
                     # the new place must not take anything older than this round either
                     await self._ballots.prepare(new.name.prefix, new.name.voters)
@@ -116,9 +120,9 @@ class NameMigration:
                 await self._ballots.pause(attempt, began)
                 continue
             if stale:
-                await self.confirm_stage(container)
                 _STALE.reached()
-                await self._voters.write(stale, list(stale))
+                with suppress(*FAILURES):  # the next attempt finds what is left
+                    await self.collect_copies(container, stale)
             is_listed = len(here) > 1 or container.versioned_since != ZERO
             try:
                 for record in lacking:
@@ -153,6 +157,19 @@ class NameMigration:
         newest = await self._containers.newest(self._hasher(container.account, container.name))
         if newest is None or not is_same_stage(newest, container):
             raise UnavailableError(f"{container.name}: it has moved on meanwhile")
+
+    async def collect_copies(self, container: ContainerRecord, copies: Sequence[Candidate]) -> None:
+        """Delete copies that a stage of a move does not use. On cancel: some are deleted.
+
+        Raises:
+            UnavailableError: the move went on meanwhile, so they may be in use.
+        """
+
+        async def is_at_same_stage() -> bool:
+            await self.confirm_stage(container)
+            return True
+
+        await self._collector.collect(copies, is_at_same_stage)
 
     async def _held(self, name: Name) -> Held:
         prefix = name.prefix
@@ -282,13 +299,15 @@ def _lacking(
     return sorted(lacking, key=lambda record: record.created)
 
 
-def _stale(name: Name, here: Sequence[ObjectRecord], there: Held) -> dict[int, list[Mutation]]:
-    """Return the mutations that delete outdated copies from the other policy, by device.
+def _stale(
+    name: Name, here: Sequence[ObjectRecord], there: Held, replicas: Mapping[int, Replica]
+) -> list[DeviceRecord]:
+    """Return the outdated copies in the other policy.
 
     If a tombstone was reclaimed in the old policy already, it will be in the new one as well.
     """
     known = {record.version_id: record for record in here}
-    stale: dict[int, list[Mutation]] = {}
+    stale = []
     for number, held in there.items():
         for copy in held:
             record = known.get(copy.version_id)
@@ -296,8 +315,7 @@ def _stale(name: Name, here: Sequence[ObjectRecord], there: Held) -> dict[int, l
                 _version(copy) == _version(record) or outranks(record, copy)
             )
             if copy.is_visible and not is_known:
-                ask = WithdrawObject(name.policy, name.hash, copy.write_id, copy.changed)
-                stale.setdefault(number, []).append(ask)
+                stale.append(DeviceRecord(replicas[number], name.policy, name.hash, copy))
     return stale
 
 

@@ -15,16 +15,14 @@ from atoll.branch import Branch
 from atoll.world import wall_ms
 from storage.model.container import ContainerRecord
 from storage.model.errors import (
-    ContainerMissingError,
-    ObjectMissingError,
     OutcomeUnknownError,
     StoreError,
     UnavailableError,
 )
 from storage.model.tiers import COMMIT_S_MAX, TierObject
 from storage.model.timestamp import Timestamp, milliseconds
+from storage.proxy.garbage import Collector, HiddenObject
 from storage.proxy.listings.containers import Containers
-from storage.proxy.objects.deletions import Deletions
 from storage.proxy.registers.records import Records
 from storage.replica import reads
 
@@ -34,7 +32,7 @@ _RECLAIMED = Branch("tier: an object that no record points to was deleted")
 class TierObjects:
     """The tier objects of a store."""
 
-    def __init__(self, records: Records, containers: Containers, deletions: Deletions) -> None:
+    def __init__(self, records: Records, containers: Containers, collector: Collector) -> None:
         self._clock = records.context.world.clock
         self._hasher = records.context.hasher
         self._voters = records.context.voters
@@ -42,7 +40,7 @@ class TierObjects:
         self._registers = records.registers
         self._writes = records.writes
         self._containers = containers
-        self._deletions = deletions
+        self._collector = collector
 
     async def container(self, account: str, target: TierObject) -> ContainerRecord:
         """Return the container of a tier object; create it on first use.
@@ -96,18 +94,18 @@ class TierObjects:
         Raises:
             UnavailableError: too few replicas answer to be sure.
         """
-        owner = await self._owner(account, target)
-        if owner is not None and await self._may_be_used(owner, target, replaced):
+        if not await self.is_unused(account, target, replaced):
             return False
         container = await self._containers.find(account, target.container)
         if container is None:
             return False
-        try:
-            await self._deletions.delete(container, target.name, None)
-        except (ObjectMissingError, ContainerMissingError):
-            return False
         _RECLAIMED.reached()
-        return True
+        return await self._collector.release([HiddenObject(container, target.name, None)]) > 0
+
+    async def is_unused(self, account: str, target: TierObject, replaced: bytes = b"") -> bool:
+        """Return whether no record points to a tier object; see `reclaim`."""
+        owner = await self._owner(account, target)
+        return owner is None or not await self._may_be_used(owner, target, replaced)
 
     async def _owner(self, account: str, target: TierObject) -> ContainerRecord | None:
         """Return the container of the record as a majority has it, whatever its policy allows."""

@@ -204,7 +204,7 @@ async def replicator(s3):
 CASES = [
     (expirer, f"{STORE}.expire_object"),
     (reaper, f"{STORE}.delete_version"),
-    (sweeper, "storage.reaper.parts.PartReclaimer.reclaim"),
+    (sweeper, "storage.reaper.parts.PartReclaimer.find"),
     (expiration, f"{STORE}.delete_object"),
     (lifecycle_buckets, f"{STORE}.list_versions"),
     (transitions, "storage.proxy.objects.transitions.Transitions.move"),

@@ -41,7 +41,9 @@ async def hand_on(env):
     memory = env.memory
     for replica in memory.voters.replicas.values():
         duty = free_duty(memory.world.clock)
-        await HandoffReturn(memory.placement, memory.voters.replicas, replica, duty).run_once()
+        await HandoffReturn(
+            memory.placement, memory.voters.replicas, replica, duty, memory.store.collector
+        ).run_once()
 
 
 @pytest.mark.parametrize(

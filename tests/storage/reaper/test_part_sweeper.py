@@ -19,6 +19,7 @@ from tests.storage.memory_store import BytesBody
 from tests.storage.proxy.multipart.multipart_env import ACCOUNT, BUCKET, PART, Env, multipart_env
 
 AGE_S = 7200
+WAIT_S = 600
 PARTS = (b"a" * 3000, b"b" * 10)
 
 
@@ -41,10 +42,12 @@ async def settle(env: Env) -> None:
 
 
 async def sweep(env: Env) -> int:
-    """Go round all containers of all devices once, and a little further."""
+    """Go round all containers of all devices once, and collect the orphans after their wait."""
     indexes = {number: device.index for number, device in env.memory.devices.items()}
     sweeper = PartSweeper(env.memory.world, env.store, env.placement, indexes, AGE_S)
-    return sum([await sweeper.run_once() for _ in range(4 * len(indexes) + 8)])
+    removed = sum([await sweeper.run_once() for _ in range(4 * len(indexes) + 8)])
+    later(env, WAIT_S)
+    return removed + await sweeper.run_once()
 
 
 async def fill(env: Env, key: str = "k") -> tuple[Upload, list[CompletedPart]]:
@@ -159,7 +162,10 @@ async def test_the_sweep_goes_on_where_it_ended(env: Env, monkeypatch: pytest.Mo
     later(env, AGE_S)
     indexes = {number: device.index for number, device in env.memory.devices.items()}
     sweeper = PartSweeper(env.memory.world, env.store, env.placement, indexes, AGE_S)
-    rounds = [await sweeper.run_once() for _ in range(60)]
+    rounds = []
+    for _ in range(60):
+        rounds.append(await sweeper.run_once())
+        later(env, WAIT_S)
     assert sum(rounds) == 14
     assert max(rounds) == 4
     assert await env.part_names() == []
@@ -202,13 +208,13 @@ async def test_an_interrupted_sweep_continues_and_is_repeated(env: Env, monkeypa
     sweeper = PartSweeper(env.memory.world, env.store, env.placement, indexes, AGE_S, 100 * AGE_S)
     keys = []
 
-    async def interrupt(_account, _bucket, key, _upload_id):
+    async def interrupt(_bucket, key, _upload_id):
         keys.append(key)
         async with trio.open_nursery() as nursery:  # it raises the cancellation in a group
             nursery.start_soon(trio.sleep_forever)
             scope.cancel()
 
-    monkeypatch.setattr(sweeper._reclaimer, "reclaim", interrupt)
+    monkeypatch.setattr(sweeper._reclaimer, "find", interrupt)
     for _ in range(4):  # the device is idle in the later ones
         later(env, 2 * AGE_S)
         keys.clear()

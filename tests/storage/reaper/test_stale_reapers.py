@@ -148,7 +148,9 @@ async def test_a_jump_of_the_clock_spares_parts_that_have_no_upload_yet(autojump
         jump(memory.world.clock, DAY_S)
         assert sum([await sweeper.run_once() for _ in range(20)]) == 0
         await trio.sleep(7201)
-        assert sum([await sweeper.run_once() for _ in range(20)]) == 1
+        assert sum([await sweeper.run_once() for _ in range(20)]) == 0
+        await trio.sleep(601)
+        assert await sweeper.run_once() == 1
 
 
 async def test_an_abort_waits_for_a_running_completion_after_a_jump_of_the_clock(autojump_clock):
@@ -177,5 +179,6 @@ async def test_a_node_that_hears_no_other_spares_the_parts_of_what_it_takes_for_
         await trio.sleep(7201)
         for _ in range(20):
             await sweeper.run_once()
+            await trio.sleep(601)
         jump(clock, -2 * DAY_S)
         assert await env.get("o") == b"data"

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from storage.placement.epochs import Epochs
 from storage.proxy.erasure.repair import RESENDS_MAX, Repairs
+from storage.proxy.garbage import OrphanCollector
 from storage.reconstructor.reconstructor import ReconstructionReport, Reconstructor
 from tests.storage.proxy.erasure.erasure_env import Coded
 
 AGE_S = 7200.0
 DEADLINE_S = 5.0
 RESENT_S_MAX = RESENDS_MAX * DEADLINE_S + 1
-AWAY_S = 600.0
+AWAY_S = WAIT_S = 600.0
 
 
 class Purse:
@@ -32,7 +33,8 @@ class Keeper:
         self.epochs = Epochs()
         self.repairs = Repairs(
             memory.store.time, placement or memory.placement, memory.voters,
-            age_s_min=AGE_S, deadline_s=DEADLINE_S, pace=self.purse, epochs=self.epochs,
+            collector=OrphanCollector(memory.store, AGE_S, DEADLINE_S),
+            deadline_s=DEADLINE_S, pace=self.purse, epochs=self.epochs,
         )  # fmt: skip
         replicas = {number: device.replica for number, device in memory.devices.items()}
         self._reconstructor = Reconstructor(
@@ -41,6 +43,9 @@ class Keeper:
 
     async def settle(self) -> ReconstructionReport:
         return await self._reconstructor.settle_debts()
+
+    async def collect(self) -> int:
+        return await self._reconstructor.collect_orphans()
 
     async def sweep(self) -> ReconstructionReport:
         return await self._reconstructor.sweep()

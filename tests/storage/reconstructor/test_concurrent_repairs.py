@@ -36,9 +36,9 @@ async def moving_object():
 def pause_before(repairs, method):
     resume, original = trio.Event(), getattr(repairs, method)
 
-    async def paused(*arguments):
+    async def paused(*arguments, **options):
         await resume.wait()
-        return await original(*arguments)
+        return await original(*arguments, **options)
 
     setattr(repairs, method, paused)
     return resume
@@ -63,7 +63,7 @@ async def test_a_keeper_with_the_previous_rings_keeps_the_new_copies(autojump_cl
         prefix, new = store.prefix(record.name), placement(store, 5)
         ahead = Keeper(store, placement=new).repairs
         behind = Keeper(store, placement=placement(store, 6, new)).repairs
-        resume = pause_before(ahead, "_ask")
+        resume = pause_before(ahead.collector, "release")
         async with trio.open_nursery() as nursery:
             nursery.start_soon(ahead.repair, prefix, record)
             await trio.sleep(1)

@@ -46,7 +46,7 @@ async def test_a_voter_whose_payload_rotted_gets_it_anew(
         for number in (voter, away) if are_both_damaged else (voter,):
             rot(env, number, copy.record.payload_id)
 
-        back = HandoffReturn(env.placement, replicas, replicas[away], duty)
+        back = HandoffReturn(env.placement, replicas, replicas[away], duty, env.store.collector)
         assert (await back.run_once()).returned == 0
         if are_both_damaged:
             assert (await repair_of(env, voter).run_once()).mended == 1
@@ -73,7 +73,9 @@ async def hand_off(env):
 async def return_handoffs(env):
     replicas = {number: device.replica for number, device in env.devices.items()}
     duty = free_duty(env.world.clock)
-    return await HandoffReturn(env.placement, replicas, replicas[0], duty).run_once()
+    return await HandoffReturn(
+        env.placement, replicas, replicas[0], duty, env.store.collector
+    ).run_once()
 
 
 async def holders(env, name_hash):
@@ -165,7 +167,9 @@ async def test_an_obsolete_record_is_dropped_even_if_it_is_damaged(monkeypatch, 
                 await replicas[number].take([deleted], 5.0)
         pass_time(env, 200)
         monkeypatch.setattr("storage.replicator.handoff_return.DAMAGES_A_ROUND", 2)
-        back = HandoffReturn(env.placement, replicas, replicas[0], free_duty(env.world.clock))
+        back = HandoffReturn(
+            env.placement, replicas, replicas[0], free_duty(env.world.clock), env.store.collector
+        )
         obsolete = ObsoleteRecords(env.store.time, 100)
         if is_newcomer:
             newcomers = [() if 0 in some else (0,) for some in env.placement.voters_of_objects(0)]
@@ -192,7 +196,9 @@ async def test_damaged_ranges_are_found_on_whole_and_split_rings(monkeypatch, pa
         for copy in copies:
             rot(env, 0, copy.record.payload_id)
             await set_aside(local, object_prefix(0, copy.name_hash), copy.record.write_id)
-        back = HandoffReturn(env.placement, {0: local}, local, free_duty(env.world.clock))
+        back = HandoffReturn(
+            env.placement, {0: local}, local, free_duty(env.world.clock), env.store.collector
+        )
 
         async def find(numbers, policy=0):
             return await back._find_damaged_ranges(policy, ranges_mask(iter(numbers)))

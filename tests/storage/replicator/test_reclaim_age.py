@@ -128,7 +128,7 @@ async def hand_on(env, meanwhile=None):
             return found
 
     replicas, duty = env.voters.replicas, free_duty(env.world.clock)
-    handoffs = HandoffReturn(env.placement, replicas, replicas[FOURTH], duty)
+    handoffs = HandoffReturn(env.placement, replicas, replicas[FOURTH], duty, env.store.collector)
     return await handoffs.run_once(Overtaken(env.store.time, RECLAIM_AGE_S))
 
 

@@ -123,7 +123,9 @@ async def test_the_subranges_of_one_range_move_separately(autojump_clock):
         for replica in replicas.values():
             duty = free_duty(env.world.clock)
             assert not (
-                await HandoffReturn(env.placement, replicas, replica, duty).run_once()
+                await HandoffReturn(
+                    env.placement, replicas, replica, duty, env.store.collector
+                ).run_once()
             ).records_pushed
             for value in hashes.values():
                 records = await replica.read(reads.RECORDS, object_prefix(0, value))

@@ -230,9 +230,25 @@ def test_a_file_is_read_once_per_interval_also_across_restarts(monkeypatch) -> N
         bench.disk.before = lambda *step: steps.append(step)
         for _ in range(100):
             sweep.run_once()
-        return tuple(path for operation, path in steps if operation == "open")
+        opened = tuple(path for operation, path in steps if operation == "open")
+        bench.world.clock.skipped_s += 600
+        sweep.run_once()
+        return opened
 
     assert opened_at(AGE_S_MIN / 2) == ()
     assert opened_at(2 * AGE_S_MIN) == paths
     assert opened_at(3 * AGE_S_MIN) == ()
     assert opened_at(2 * interval_s) == paths[1:]
+
+
+def test_a_record_that_arrives_during_the_wait_keeps_its_file() -> None:
+    bench = Bench()
+    (group, named), (_, orphan) = bench.publish("a"), bench.publish("b")
+    sweep = leftover_sweep.LeftoverSweep(bench.world, ROOT, bench.index, bench.leftovers, 1e9)
+    for _ in range(40):
+        sweep.run_once()
+    bench.apply(group)
+    assert orphan in bench.disk.files
+    bench.world.clock.skipped_s += 600
+    sweep.run_once()
+    assert (named in bench.disk.files, orphan in bench.disk.files) == (True, False)

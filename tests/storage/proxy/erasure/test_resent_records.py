@@ -160,7 +160,9 @@ async def test_a_former_voter_does_not_bring_back_a_write_without_fragments(
 
     replicas, obsolete = memory.voters.replicas, ObsoleteRecords(memory.store.time, 86400)
     duty = free_duty(memory.world.clock)
-    handoffs = HandoffReturn(memory.placement, replicas, replicas[former], duty)
+    handoffs = HandoffReturn(
+        memory.placement, replicas, replicas[former], duty, memory.store.collector
+    )
     if rejoins:
         voters = memory.placement.voters_of_objects(0)
         newcomers = [() if former in some else (former,) for some in voters]

@@ -1,0 +1,117 @@
+"""Only the collector deletes what the store takes for garbage; see docs/design/deletion.md."""
+
+import ast
+from functools import cache
+
+import pytest
+
+from tests.project.source_tree import ROOT
+
+COLLECTOR = "proxy/garbage.py"
+# The other modules of storage/ that may make each call, with the reason.
+CALLERS = {
+    "WithdrawObject": {
+        "proxy/registers/writes.py": "a writer's own failed write",
+        "proxy/registers/read_repair.py": "a write that cannot reach a majority",
+        "proxy/registers/forwarding.py": "a move's marker, which has no data",
+    },
+    "DropFragments": {"proxy/erasure/striping.py": "a writer's own failed write"},
+    "DiscardPayload": {"proxy/payloads/copies.py": "a writer's own failed write"},
+    "DeleteContainer": {"proxy/agreement/container_registers.py": "the engine's deletion"},
+    "ForgetObject": {"proxy/objects/deletions.py": "a tombstone"},
+    "ForgetRow": {"proxy/listings/containers.py": "a deleted row"},
+    "DropCollection": {"replicator/collection_return.py": "a listing on a device without a vote"},
+    "PurgeRows": {"sharder/sharder.py": "the rows of a retired shard"},
+    "TrashObject": {"model/trash.py": "to_trash"},
+    "TrashFragments": {"model/trash.py": "to_trash"},
+    "to_trash": {},
+    "inferred": {},
+    "collector.release": {
+        "proxy/erasure/repair.py": "the fragments of a replaced record",
+        "proxy/multipart/parts.py": "parts that a client deleted or replaced",
+        "proxy/objects/tier_objects.py": "the tier object of a replaced or refused record",
+    },
+}
+ENGINE_DELETIONS = {
+    "delete_object",
+    "delete_objects",
+    "delete_version",
+    "delete_container",
+    "delete_if_unchanged",
+    "delete_prefix",
+    "deletions.delete",
+}
+# These packages carry out requests and users' rules, or manage objects of their own.
+CLIENTS = ("auth/", "importer/", "s3/", "services/", "sites/", "swift/", "volume/")
+ENGINE_CALLERS = {
+    "proxy/store.py": "the engine itself",
+    "proxy/objects/mass_deletion.py": "the engine itself",
+    "proxy/system_containers.py": "wrappers, which count as deletions too",
+    "proxy/multipart/uploads.py": "an abort deletes its upload",
+    "proxy/multipart/multipart.py": "a completion deletes its own object after an abort",
+    "fleet/move_orders.py": "a finished order",
+}
+
+
+def name_of(node):
+    if isinstance(node, ast.Call):
+        return name_of(node.func).lower()
+    return getattr(node, "id", None) or getattr(node, "attr", "")
+
+
+def calls_in(text):
+    """Return what a module calls or binds with `partial`, and the methods that it mentions."""
+    names = set()
+    for node in ast.walk(ast.parse(text)):
+        if isinstance(node, ast.Call):
+            names.add(name_of(node.args[0] if name_of(node.func) == "partial" else node.func))
+        elif isinstance(node, ast.Attribute):
+            names |= {node.attr, f"{name_of(node.value).lstrip('_')}.{node.attr}"}
+        elif isinstance(node, ast.alias) and node.asname:
+            names.add(node.name)
+    return names
+
+
+@cache
+def calls_by_module():
+    words = [call.rpartition(".")[2] for call in (*CALLERS, *ENGINE_DELETIONS)]
+    texts = {
+        path.relative_to(ROOT / "storage").as_posix(): path.read_text()
+        for path in (ROOT / "storage").rglob("*.py")
+    }
+    return {
+        name: calls_in(text)
+        for name, text in texts.items()
+        if not name.startswith(("simulation/", COLLECTOR)) and any(word in text for word in words)
+    }
+
+
+@pytest.mark.smoke
+@pytest.mark.parametrize("call", CALLERS)
+def test_a_destructive_call_has_no_other_callers(call):
+    callers = {name for name, calls in calls_by_module().items() if call in calls}
+    assert callers == set(CALLERS[call]), "pass a candidate and a proof to Collector.collect"
+
+
+@pytest.mark.smoke
+def test_background_work_does_not_delete_through_the_engine():
+    callers = {
+        name
+        for name, calls in calls_by_module().items()
+        if calls & ENGINE_DELETIONS and not name.startswith(CLIENTS)
+    }
+    assert callers == set(ENGINE_CALLERS), "pass a candidate and a proof to Collector.collect"
+
+
+@pytest.mark.parametrize(
+    ("text", "call"),
+    [
+        ("partial(DropFragments, 0)", "DropFragments"),
+        ("mutation.DropFragments(0)", "DropFragments"),
+        ("from storage.model.mutation import DropFragments as Drop", "DropFragments"),
+        ("Collector(engine).release([])", "collector.release"),
+        ("gather(self._store.delete_object, names)", "delete_object"),
+    ],
+)
+def test_indirect_calls_are_noticed(text, call):
+    assert call in calls_in(text)
