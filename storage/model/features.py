@@ -87,6 +87,8 @@ TRASH = ReleaseFeature("trash", "0.5.0", Scope.CLUSTER, "restores from the trash
 """Devices keep what `storage.model.trash` describes, and take its mutations and reads."""
 BUCKET_IDS = ReleaseFeature("bucket-ids", "0.5.0", Scope.CLUSTER, "hidden containers by bucket id")
 """The node obeys `storage.model.container.NAMING`."""
+REFUNDS = ReleaseFeature("refunds", "0.5.0", Scope.CLUSTER, "quota refunds for deleted parts")
+"""The node obeys `storage.model.object.REFUNDED`, and answers `storage.replica.reads.REFUNDS`."""
 
 FEATURES = declared_in(globals())  # declare features above this line
 CLUSTER_FEATURES = tuple(one for one in FEATURES if one.scope is Scope.CLUSTER)

@@ -41,6 +41,8 @@ PAYLOAD: Final = "x-atoll-payload"
 """In system metadata: the id of the payload, if that is not the write id."""
 TIER: Final = "x-atoll-tier"
 """In system metadata: where in another storage policy the bytes are; see `storage.model.tiers`."""
+REFUNDED: Final = "x-atoll-refunded"
+"""In system metadata of a part or tier object: its owner is gone, so it counts no bytes."""
 LINEAGE: Final = "x-atoll-lineage"
 """In system metadata: what a record was judged on, see `storage.model.lineage`."""
 FORWARDED: Final = b"forwarded\0\0\0"
@@ -188,9 +190,9 @@ class ObjectRecord(NamedTuple):
     @property
     def counted_size_bytes(self) -> int:
         """Bytes this record adds to its container's counter; others count where they are."""
-        return (
-            0 if self.parts or TIER in self.system else self.manifest_size_bytes or self.size_bytes
-        )
+        if self.parts or TIER in self.system or REFUNDED in self.system:
+            return 0
+        return self.manifest_size_bytes or self.size_bytes
 
     @property
     def is_sealed(self) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from storage.device.transaction import Transaction
+from storage.model.due import TABLE as DUE
 from storage.model.due import DueKind
 from storage.model.fragments import DEBTS_TABLE, REPLACED, FragmentDebt, encode_debt, map_of
 from storage.model.object import (
@@ -20,6 +21,7 @@ from storage.model.object import (
     root_key,
     write_digest,
 )
+from storage.model.refunds import refund_of
 from storage.model.seal import pack
 from storage.model.tiers import tier_object_of
 from storage.model.trash import TrashEntry
@@ -180,6 +182,7 @@ def drop_parts(txn: Transaction, prefix: bytes, old: ObjectRecord, successor: Ob
     if old.parts and old.parts != successor.parts:
         names = (old.account, old.container, old.name, old.write_id, old.parts)
         txn.reclaim_unread(DueKind.RECLAIM_PARTS, prefix + old.write_id, successor.changed, names)
+        _owe_refund(txn, prefix, old, successor)
 
 
 def drop_tier_object(
@@ -190,6 +193,14 @@ def drop_tier_object(
     if target is not None and not target.is_used_by(successor):
         names = (old.account, successor.changed, *target.stored_fields)
         txn.reclaim_unread(DueKind.RECLAIM_TIER, prefix + old.payload_id, successor.changed, names)
+        _owe_refund(txn, prefix, old, successor)
+
+
+def _owe_refund(
+    txn: Transaction, prefix: bytes, old: ObjectRecord, successor: ObjectRecord
+) -> None:
+    note = refund_of(prefix, old, successor.changed)
+    txn.batch.put(DUE, note.key, pack(note.key, list(note)[1:]))
 
 
 def remove_file(txn: Transaction, payload_id: bytes) -> None:

@@ -87,6 +87,7 @@ from storage.swift.settings import SwiftSettings
 from storage.swift.sync.existing import send_existing
 from storage.swift.sync.realms import Realms
 from storage.swift.sync.sending import Synchronizer
+from storage.updater.refunds import RefundDuty
 from storage.volume.offsite.duty import OffsiteDuty
 
 REPORT_REST_S = 2.0
@@ -317,6 +318,7 @@ class Keeper:
     def works(self) -> Iterator[tuple[str, Work]]:
         """Yield each piece of background work with the name of its duty."""
         yield "updater", self.deliver_reports
+        yield "updater", self.settle_refunds
         yield "expirer", self.settle_due
         yield "reaper", self.reap
         yield "sweeper", self.sweep_parts
@@ -352,6 +354,12 @@ class Keeper:
                 self._count("reports", await accounts.collect(devices, rest_s=REPORT_REST_S))
 
         await self._every(self._settings.keeper_interval_s, once)
+
+    async def settle_refunds(self) -> None:
+        """Take the parts and tier objects of deleted objects out of counters and quotas."""
+        replicas = [device.replica for device in self._node.devices.values()]
+        duty = RefundDuty(self._node.store, replicas, self._node.epochs)
+        await self._every(self._settings.keeper_interval_s, duty.run_once, is_long=True)
 
     async def settle_due(self) -> None:
         """The expirer and the reclaimer: remove what has expired, and old tombstones."""

@@ -229,6 +229,9 @@ class Engine(Protocol):
     async def account(self, account: str) -> tuple[AccountRecord, Counters] | None:
         """Return an account with its exact counters (rows: containers), or None."""
 
+    async def account_record(self, account: str) -> AccountRecord | None:
+        """Return an account without its counters, which would need a read of every device."""
+
     async def request_account(self, account: str) -> AccountRecord | None:
         """Return an account's record with the quotas that apply to the current request."""
 

@@ -66,6 +66,7 @@ from storage.proxy.payloads.sealed import NoKeys, OpenSealed, SealKeys
 from storage.proxy.policy_moves import OpenEither, change_at_home
 from storage.proxy.quotas.ledger import Ledgers
 from storage.proxy.quotas.quotas import Quotas
+from storage.proxy.quotas.refunds import Refunds
 from storage.proxy.quotas.usage import Usages
 from storage.proxy.registers.listing_repair import ListingRepair
 from storage.proxy.registers.records import assemble
@@ -114,7 +115,9 @@ class Store:
         self.objects = Objects(records, self.payloads)
         self._tier_reader = TierReader(placement, self.containers, self.objects)
         self.composites = Composites(self.containers.recent, self._find_segment)
-        usages = Usages(context, self.containers, self.accounts)
+        self._amendments = Amendments(records)
+        self.refunds = Refunds(context, self, self._amendments)
+        usages = Usages(context, self.containers, self.accounts, self.refunds.collect)
         self.quotas = Quotas(context, Ledgers(self), usages)  # ledgers are objects of the store
         self.collector = Collector(self)
         self.migration = NameMigration(records, self.payloads, self.collector)
@@ -125,7 +128,6 @@ class Store:
             records, self.payloads, self.quotas, self.migration, self.tiers, self.encryption
         )
         self.grafts = Grafts(records)
-        self._amendments = Amendments(records)
         self.transitions = Transitions(
             clock, self.objects, self._tier_reader, self.tiers, self.puts, self._amendments
         )
@@ -149,7 +151,11 @@ class Store:
             await self.guard(account)
 
     async def account(self, account: str) -> tuple[AccountRecord, Counters] | None:
+        await self.refunds.try_collect(account)
         return await self.accounts.summary(account)
+
+    async def account_record(self, account: str) -> AccountRecord | None:
+        return await self.accounts.find(account)
 
     async def request_account(self, account: str) -> AccountRecord | None:
         return await self.accounts.leased(account)
@@ -192,7 +198,7 @@ class Store:
         return len(self._placement.container(self.hasher(container.account, container.name))) > 1
 
     async def counters(self, container: ContainerRecord) -> Counters:
-        return await self.containers.counters(container)
+        return await self.containers.counters(container, self.refunds.try_collect)
 
     async def version_counters(self, container: ContainerRecord) -> Counters:
         return await self.containers.version_counters(container)

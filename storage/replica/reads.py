@@ -60,6 +60,7 @@ from storage.model.object import (
     Where,
 )
 from storage.model.paging import PageRequest, Run, count_ranges, read_page
+from storage.model.refunds import Refund, read_refunds
 from storage.model.row import Counters, Row, decode_counters, read_row, scan_rows, scan_rows_back
 from storage.model.seal import DamagedError, unpack_body
 from storage.model.shards import is_plain
@@ -341,6 +342,8 @@ DUE = Read("due", _due, (plain, plain), many(named(Due)), is_vote=False)
 
 DUE_FROM = Read("due_from", _due_from, (plain, plain, plain), many(named(Due)), is_vote=False)
 """Only for a node's own devices: 0.3.0 does not answer it."""
+
+REFUNDS = Read("refunds", read_refunds, (plain, plain, plain), many(named(Refund)), is_vote=False)
 
 ENTRIES = Read("entries", _entries, (plain, named(Query)), many(named(Entry, row=maybe(_ROW))))
 """A page of a listing, from this replica's rows."""

@@ -103,8 +103,8 @@ class TempUrls:
 
     async def _ticket(self, target: Target, signature: Signature, messages: list[bytes]) -> Ticket:
         """Return the permission that a signature gives, which depends on whose key made it."""
-        found = await self._engine.account(target.account)
-        account_keys = list(keys_of(found[0].values if found else {}, "account"))
+        found = await self._engine.account_record(target.account)
+        account_keys = list(keys_of(found.values if found else {}, "account"))
         for message in messages:
             if is_signed_by_any(signature, account_keys, message):
                 return Ticket(target.account, "")

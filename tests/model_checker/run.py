@@ -18,6 +18,7 @@ from tests.model_checker.client import RETRY_S, retry
 from tests.model_checker.cluster import Cluster
 from tests.model_checker.faults import Fault, no_fault
 from tests.model_checker.model import Unavailable, Violation, expect
+from tests.model_checker.quotas import QuotaClient
 
 OPERATIONS = reads.WEIGHTS | writes.WEIGHTS
 STEPS_MAX = 100
@@ -29,14 +30,24 @@ class Run:
     Args:
         batch: operations of each client during one fault.
         is_long: whether `SLOW_FEATURES` are on too.
+        has_quotas: whether a `QuotaClient` runs too, which needs a finished upgrade.
     """
 
-    def __init__(self, cluster: Cluster, seed: int, batch: int, *, is_long: bool = False) -> None:
+    def __init__(
+        self,
+        cluster: Cluster,
+        seed: int,
+        batch: int,
+        *,
+        is_long: bool = False,
+        has_quotas: bool = False,
+    ) -> None:
         self._cluster = cluster
         self._batch = batch
         self._is_long = is_long
         self._remote = cluster.remote_client()
         self._client = cluster.client()
+        self._quotas = QuotaClient(cluster.client(), random.Random(seed)) if has_quotas else None
         self.buckets = [
             Bucket(name, set(features), cluster.client(), random.Random(f"{seed} {name}"))
             for name, features in FEATURES.items()
@@ -64,8 +75,10 @@ class Run:
     def work_during(self, fault: Fault, count: int | None = None) -> None:
         """Let each client do some operations, by default a batch."""
         count = self._batch if count is None else count
-        with ThreadPoolExecutor(len(self.buckets)) as pool:
+        with ThreadPoolExecutor(len(self.buckets) + 1) as pool:
             clients = [pool.submit(operate, bucket, count) for bucket in self.buckets]
+            if self._quotas:
+                clients.append(pool.submit(self._quotas.operate, count // 2))
             fault(self._cluster)
             for client in clients:
                 client.result()
@@ -113,6 +126,8 @@ class Run:
             for feature, check in verification.FEATURE_CHECKS.items():
                 if feature in bucket.features:
                     check(bucket, self._remote)
+        if self._quotas:
+            self._quotas.verify()
         if self._is_long:
             devices.check(self._cluster)
 

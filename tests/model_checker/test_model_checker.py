@@ -37,7 +37,9 @@ def test_short_run(tmp_path):
     """It has an outage only: a ring change or a policy move would multiply its CPU time."""
     with Cluster(tmp_path) as cluster:
         cluster.start(3, {"storage.write_deadline_s": 30, "storage.request_deadline_s": 3600})
-        Run(cluster, 0, batch=14).check([no_fault, partial(kill_node, 1), Cluster.start_nodes])
+        Run(cluster, 0, batch=14, has_quotas=True).check(
+            [no_fault, partial(kill_node, 1), Cluster.start_nodes]
+        )
 
 
 @pytest.mark.long
@@ -45,7 +47,7 @@ def test_short_run(tmp_path):
 def test_long_run(tmp_path, seed):
     with Cluster(tmp_path) as cluster:
         cluster.start(4)
-        run = Run(cluster, seed, batch=12, is_long=True)
+        run = Run(cluster, seed, batch=12, is_long=True, has_quotas=True)
         run.check(schedule(random.Random(seed), nodes=4, moves=1, kills=2))
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 
@@ -49,6 +49,9 @@ from storage.proxy.listings.shards import ShardReader, for_each
 from storage.proxy.registers.records import Records
 from storage.proxy.registers.routing import Location
 from storage.replica import reads
+
+CollectRefunds = Callable[[str, str], Awaitable[None]]
+"""Settles the refunds of an account's bucket; see `storage.proxy.quotas.refunds`."""
 
 
 class Containers:
@@ -112,40 +115,46 @@ class Containers:
         if len(self._placement.container(name_hash)) > 1:
             await run_out()
 
-    async def counters(self, record: ContainerRecord) -> Counters:
+    async def counters(
+        self, record: ContainerRecord, collect: CollectRefunds | None = None
+    ) -> Counters:
         """Return a container's exact counters.
 
         The bytes include those of all versions, and of the multipart parts and tier objects stored
-        beside the container.
+        beside the container. `collect` is called before those are counted, if there are any.
         """
-        return (await self.counters_with_tiers(record))[0]
+        return (await self.counters_with_tiers(record, collect))[0]
 
-    async def counters_with_tiers(self, record: ContainerRecord) -> tuple[Counters, dict[int, int]]:
+    async def counters_with_tiers(
+        self, record: ContainerRecord, collect: CollectRefunds | None = None
+    ) -> tuple[Counters, dict[int, int]]:
         """Return what `counters` does, and how many of the bytes are tier objects, by policy."""
         await self._late_rows.flush()  # replicas that differ would have to count all their rows
         own = await self._reader.counters(record, of_versions=False)
-        tiers: dict[int, int] = {}
         if is_reserved(record.name):
-            return own, tiers
+            return own, {}
         size_bytes = own.size_bytes + (await self.version_counters(record)).size_bytes
-        size_bytes += await self._bytes_beside(record, parts_of(record))
-        for policy, name in tiers_of(record, self._placement.known).items():
-            tiers[policy] = await self._bytes_beside(record, name)
-        return own._replace(size_bytes=size_bytes + sum(tiers.values())), tiers
+        hidden = await self._payload_containers(record)
+        if hidden and collect is not None:
+            await collect(record.account, record.name)
+        tiers: dict[int, int] = {}
+        for container in hidden:
+            counters = await self._reader.counters(container, of_versions=False)
+            size_bytes += counters.size_bytes
+            if container.name != parts_of(record):
+                tiers[container.policy] = counters.size_bytes
+        return own._replace(size_bytes=size_bytes), tiers
 
-    async def _bytes_beside(self, record: ContainerRecord, hidden: str) -> int:
-        """Return the bytes in one of a container's hidden containers; 0 if it does not exist."""
-        try:
-            beside = await self.find(record.account, hidden)
-        except UnavailableError:
-            if not self._reachable.allows(record):
-                raise
-            return 0
-        return (
-            0
-            if beside is None
-            else (await self._reader.counters(beside, of_versions=False)).size_bytes
-        )
+    async def _payload_containers(self, bucket: ContainerRecord) -> list[ContainerRecord]:
+        """Return a bucket's existing containers of parts and of tier objects."""
+        containers: list[ContainerRecord | None] = []
+        for name in (parts_of(bucket), *tiers_of(bucket, self._placement.known).values()):
+            try:
+                containers.append(await self.find(bucket.account, name))
+            except UnavailableError:
+                if not self._reachable.allows(bucket):
+                    raise
+        return [container for container in containers if container is not None]
 
     async def version_counters(self, record: ContainerRecord) -> Counters:
         """Return the exact counters of a container's versions."""

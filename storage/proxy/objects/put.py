@@ -15,6 +15,7 @@ from storage.model.object import (
     LINEAGE,
     PAYLOAD,
     RECORD_VERSION,
+    REFUNDED,
     STORED_SIZE,
     TIER,
     TIMES,
@@ -48,7 +49,7 @@ from storage.proxy.registers.records import Records
 from storage.proxy.registers.writes import Target
 
 _INLINE: Final = Location(Where.INLINE)
-_OF_ANOTHER_WRITE: Final = (FRAGMENTS, LINEAGE, PAYLOAD, TIER)
+_OF_ANOTHER_WRITE: Final = (FRAGMENTS, LINEAGE, PAYLOAD, REFUNDED, TIER)
 
 
 class NewObject(NamedTuple):

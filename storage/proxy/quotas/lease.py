@@ -20,7 +20,7 @@ from atoll.world import World, wall_ms
 from storage.model.errors import QuotaExceededError, UnavailableError
 from storage.model.quotas import NOTHING, Amount, Scope, grant
 from storage.proxy.quotas.ledger import Ledger, Ledgers, Slice
-from storage.proxy.quotas.usage import Usage, Usages
+from storage.proxy.quotas.usage import Usages
 
 IDLE_S: Final = 0.5
 """After this time without a write, a process gives back what it did not spend."""
@@ -29,6 +29,7 @@ PATIENCE_S: Final = 2.0
 _POLL_INTERVAL_S: Final = 0.1
 _ATTEMPTS_MAX: Final = 64
 _PAUSE_S_MAX: Final = 0.02
+_RESERVED: Final = "the rest of the quota is reserved for writes that may still be running"
 _WAITED = Branch("quota: a write waited for slices that others held")
 _EXPIRED = Branch("quota: the slice of a process that is gone was taken back")
 
@@ -39,9 +40,8 @@ class _Answer(Enum):
     TAKEN = auto()
     RACED = auto()
     """Another process changed the ledger."""
-    WAIT = auto()
-    """There would be room if other processes gave back their slices."""
-    REFUSED = auto()
+    NO_ROOM = auto()
+    """The usage and the slices together leave too little."""
 
 
 class QuotaLease:
@@ -67,6 +67,7 @@ class QuotaLease:
         self._holder = world.random.randbytes(8).hex()
         self._lock = trio.Lock()
         self._limit: Amount | None = None
+        self._room = NOTHING  # beside what was stored at the last attempt to get a slice
         self._free = NOTHING
         self._taken = NOTHING
         self._spent = NOTHING
@@ -100,18 +101,19 @@ class QuotaLease:
 
     # what a write does
 
-    async def take(self, need: Amount, limit: Amount) -> None:
+    async def take(self, need: Amount, limit: Amount, whole: Amount) -> None:
         """Take an amount for a write that is about to begin.
 
         Args:
             need: how much.
             limit: the quota as the writer knows it.
+            whole: what the write needs in all, including what it has taken already.
 
         On cancel: nothing is taken.
 
         Raises:
-            QuotaExceededError: too little is left, or other processes hold it.
-            UnavailableError: too few replicas answer, or too many processes compete.
+            QuotaExceededError: the write does not fit beside what is stored.
+            UnavailableError: other writes have reserved the room, or too few replicas answer.
         """
         impatient_s = trio.current_time() + PATIENCE_S
         while True:
@@ -124,35 +126,47 @@ class QuotaLease:
                 answer = await self._get(need)
             if answer is _Answer.TAKEN:
                 return
-            if answer is _Answer.REFUSED or trio.current_time() >= impatient_s:
-                raise QuotaExceededError(self.scope.path, self.scope.policy)
+            is_last = trio.current_time() >= impatient_s
+            await self._refuse_if_full(whole)
+            if is_last:
+                raise UnavailableError(f"{self.scope.path}: {_RESERVED}")
             _WAITED.reached()
             await trio.sleep(_POLL_INTERVAL_S)
         self._free -= need
         self._taken += need
 
+    async def _refuse_if_full(self, whole: Amount) -> None:
+        """Raise QuotaExceededError only for what is stored, because clients do not retry it."""
+        room = self._room
+        if whole.objects <= room.objects and not whole.fits(room):
+            usage = await self._usages.find(self.scope, with_refunds=True)
+            room = usage.limit - usage.used
+        if not whole.fits(room):
+            raise QuotaExceededError(self.scope.path, self.scope.policy)
+
     def _has(self, need: Amount, limit: Amount) -> bool:
         is_valid = self._lasts(self._deadline_ms) and limit == self._limit
         return is_valid and need.fits(self._free)
 
-    async def assure(self) -> None:
+    async def assure(self, whole: Amount) -> None:
         """Ensure that taken amounts stay valid for the time of the longest request; see `renew`."""
         if not self._lasts(self._deadline_ms):
-            await self.renew()
+            await self.renew(whole)
 
     def _lasts(self, time_ms: int) -> bool:
         return self._valid_until_ms - self._now_ms() > time_ms
 
-    async def renew(self) -> None:
-        """Extend the lease.
+    async def renew(self, whole: Amount = NOTHING) -> None:
+        """Extend the lease, for a write of some size.
 
         Raises:
-            QuotaExceededError: the lease expired, and others took its amount.
-            UnavailableError: too few replicas answer, or too many processes compete.
+            QuotaExceededError: the lease expired, and others have filled the quota.
+            UnavailableError: others have reserved its amount, or too few replicas answer.
         """
         async with self._lock:
             if await self._get(NOTHING, is_renewal=True) is not _Answer.TAKEN:
-                raise QuotaExceededError(self.scope.path, self.scope.policy)
+                await self._refuse_if_full(whole)
+                raise UnavailableError(f"{self.scope.path}: {_RESERVED}")
 
     def return_unspent(self, amount: Amount) -> None:
         """Return what a write took but certainly did not store."""
@@ -198,12 +212,13 @@ class QuotaLease:
         kept = self._all() - settled - aged
         at_hand = need.at_most(self._free)
         missing = need - at_hand
-        room = usage.limit - usage.used - _sum(others) - kept
+        self._room = usage.limit - usage.used
+        room = self._room - _sum(others) - kept
         granted = grant(room, missing, self._free - at_hand)
         if is_renewal and granted is None and self._holder in ledger.slices:
             granted = NOTHING
         if granted is None:
-            return self._refuse(need, usage)
+            return _Answer.NO_ROOM
         self._free -= at_hand
         self._taken += at_hand
         is_taken = False
@@ -218,10 +233,6 @@ class QuotaLease:
         self._free += granted - missing
         self._forget(settled, aged)
         return _Answer.TAKEN
-
-    def _refuse(self, need: Amount, usage: Usage) -> _Answer:
-        would_fit = need.fits(usage.limit - usage.used)
-        return _Answer.WAIT if would_fit else _Answer.REFUSED
 
     async def _of_others(self, ledger: Ledger) -> dict[str, Slice]:
         """Return the slices of other processes that still count.

@@ -7,7 +7,8 @@ and all other slices (`lease`). A process takes more than a write needs, and spe
 writes without asking again. After a moment it gives back what it did not spend.
 
 A slice expires after twice the time of the longest request. Then the amounts of dead processes, and
-of writes with unknown outcome, are free again.
+of writes with unknown outcome, are free again. A write that only slices keep out gets an error that
+clients retry.
 
 If nothing is limited, a write only looks up the account's record.
 """
@@ -86,7 +87,7 @@ class _Limited:
         whole = Amount(size_bytes, int(self.counts_objects))
         need = whole.at_least(self.taken) - self.taken
         if need != NOTHING:
-            await self.lease.take(need, self.limit)
+            await self.lease.take(need, self.limit, whole)
             self.taken += need
 
     def trim(self, size_bytes: int) -> None:
@@ -169,7 +170,7 @@ class Charge:
         for one in self._limited:
             one.trim(size_bytes)
             await one.cover(size_bytes)
-            await one.lease.assure()
+            await one.lease.assure(one.taken)
         self._is_sent = True
 
     async def _look_again(self) -> None:

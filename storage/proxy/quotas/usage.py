@@ -22,7 +22,7 @@ from storage.model.tiers import tiers_of
 from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.request_scope import request_time
 from storage.proxy.listings.accounts import Accounts
-from storage.proxy.listings.containers import Containers
+from storage.proxy.listings.containers import CollectRefunds, Containers
 from storage.replica import reads
 
 
@@ -40,7 +40,14 @@ class Usage(NamedTuple):
 class Usages:
     """Looks up quotas and their usage."""
 
-    def __init__(self, context: EngineContext, containers: Containers, accounts: Accounts) -> None:
+    def __init__(
+        self,
+        context: EngineContext,
+        containers: Containers,
+        accounts: Accounts,
+        collect: CollectRefunds,
+    ) -> None:
+        self._collect = collect
         self._hasher = context.hasher
         self._placement = context.placement
         self._voters = context.voters
@@ -55,17 +62,22 @@ class Usages:
         """Return a living account's record, with all quotas in force, or None."""
         return await self._accounts.leased(account)
 
-    async def find(self, scope: Scope) -> Usage:
+    async def find(self, scope: Scope, *, with_refunds: bool = False) -> Usage:
         """Return a quota and its usage, which includes all writes acknowledged before this call.
 
         In a container with versioning, all versions count. Parts of multipart objects and open
         uploads count in their bucket.
 
+        Args:
+            with_refunds: whether to settle refunds first. Without that, the bytes may be too high.
+
         Raises:
             UnavailableError: too few replicas answer.
         """
         if scope.container:
-            return await self._of_container(scope)
+            return await self._of_container(scope, self._collect if with_refunds else None)
+        if with_refunds:
+            await self._collect(scope.account, "")
         found = await self._accounts.summary(scope.account)
         if found is None:
             return Usage(UNLIMITED, NOTHING)
@@ -76,11 +88,11 @@ class Usages:
             counters = by_policy.get(scope.policy, Counters())
         return Usage(limit, Amount(counters.size_bytes, counters.objects))
 
-    async def _of_container(self, scope: Scope) -> Usage:
+    async def _of_container(self, scope: Scope, collect: CollectRefunds | None) -> Usage:
         record = await self._containers.find(scope.account, scope.container)
         if record is None:
             return Usage(UNLIMITED, NOTHING)
-        counters = await self._containers.counters(record)
+        counters = await self._containers.counters(record, collect)
         versions = await self._containers.version_counters(record)
         used = Amount(counters.size_bytes, max(counters.objects, versions.objects))
         return Usage(container_limit(record.values), used)

@@ -240,10 +240,10 @@ class Gate:
                 return Standing.ADMITTED
         if identity is None or not self._can_exist(target):
             return Standing.REFUSED
-        found = await self._engine.account(target.account)
+        found = await self._engine.account_record(target.account)
         if found is None:
             return Standing.REFUSED
-        account_acl = parse_account_acl(found[0].values.get("x-account-access-control", ""))
+        account_acl = parse_account_acl(found.values.get("x-account-access-control", ""))
         return standing_by_account(account_acl, identity, target, permission)
 
     async def _standing_by_s3(

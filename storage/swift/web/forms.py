@@ -152,10 +152,10 @@ class Forms:
         target = request.target
         keys = []
         if target.level is not Level.ACCOUNT:
-            account = await self._engine.account(target.account)
+            account = await self._engine.account_record(target.account)
             container = await self._engine.container(target.account, target.container)
             keys = [
-                *keys_of(account[0].values if account else {}, "account"),
+                *keys_of(account.values if account else {}, "account"),
                 *keys_of(container.values if container else {}, "container"),
             ]
         if not keys:

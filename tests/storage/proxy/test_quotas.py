@@ -284,10 +284,23 @@ async def test_the_slice_of_a_process_that_died_comes_back_in_time(
         await cluster.limit(bytes=100_000)
         await put(one.store, "o", 10)
         one.die()
-        with pytest.raises(QuotaExceededError):
+        with pytest.raises(UnavailableError):  # it fits, unless the dead process stored more
             await put(other.store, "all", 99_990)
+        for is_announced in (True, False):
+            with pytest.raises(QuotaExceededError if is_announced else UnavailableError):
+                await put(other.store, "more", 99_991, is_announced=is_announced)
         await trio.sleep(2 * DEADLINE_S)
         await put(other.store, "all", 99_990)
+
+
+async def test_a_bucket_below_its_quota_of_objects_asks_for_a_retry_after_a_kill(autojump_clock):
+    async with quota_cluster() as cluster:
+        one, other = await cluster.start(), await cluster.start()
+        await cluster.limit(count=2)
+        await put(one.store, "o", 10)
+        one.die()
+        with pytest.raises(UnavailableError):
+            await put(other.store, "last", 10)
 
 
 async def test_who_stops_in_peace_gives_back_at_once(autojump_clock: Autojump) -> None:
@@ -347,7 +360,7 @@ async def test_what_is_under_way_is_renewed(autojump_clock: Autojump) -> None:
 
             nursery.start_soon(write)
             await trio.sleep(2.5 * DEADLINE_S)
-            with pytest.raises(QuotaExceededError):
+            with pytest.raises(UnavailableError):
                 await put(other.store, "o", 60)
         assert await cluster.used() == (60, 1)
 

@@ -180,6 +180,7 @@ async def test_every_read_is_the_same_from_another_node(kind: str, tmp_path: Pat
             "counters": (CONTAINER_ID,),
             "row": (CONTAINER_ID, "o1"),
             "due": (1 << 40, 10),
+            "refunds": (b"", b"", 10),
             "due_from": (1 << 40, 10, b""),
             "entries": (CONTAINER_ID, Query(limit=7, marker="o1")),
             "unsharded_entries": (CONTAINER_HASH, CONTAINER_ID, Query(prefix="o")),
