@@ -16,6 +16,7 @@ import struct
 from contextlib import aclosing
 from dataclasses import asdict
 from pathlib import Path
+from typing import Protocol, runtime_checkable
 
 import trio
 
@@ -26,7 +27,6 @@ from atoll.log import get_logger
 from atoll.sealer import Sealer, UnsealError
 from atoll.times import format_time
 from atoll.world import DiskError, Stream, World, wall_s
-from atoll.world.real import SocketStream
 from storage.node.join_token import ROTATING, Ticket, issue_ticket
 
 MAGIC = b"ATOLLENR\x01"
@@ -39,6 +39,13 @@ _CONTEXT = "atoll 2026 enrollment"
 _REMEDY = "atoll cluster token shows a new one"
 
 log = get_logger()
+
+
+@runtime_checkable
+class _Peekable(Protocol):
+    """A connection that can show its next byte without consuming it."""
+
+    async def peek(self) -> bytes: ...
 
 
 async def fetch_secrets(world: World, ticket: Ticket, seed: str) -> Cluster:
@@ -74,7 +81,7 @@ async def serve_enrollment(world: World, data: Path, stream: Stream) -> bool:
 
     The caller sets a deadline, handles OSError, and closes the stream.
     """
-    if not isinstance(stream, SocketStream) or await stream.peek() != MAGIC[:1]:
+    if not isinstance(stream, _Peekable) or await stream.peek() != MAGIC[:1]:
         return False
     request = await _receive(stream, _REQUEST.size)
     try:

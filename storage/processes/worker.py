@@ -201,6 +201,11 @@ def _site(context: RoleContext, node: Node) -> Site:
 
 async def _serve_nodes(context: RoleContext, node: Node, listener: Listener) -> None:
     """Serve this node's devices to the other nodes."""
+    await node_server(context, node, RpcSettings()).serve(listener, context.stopping)
+
+
+def node_server(context: RoleContext, node: Node, settings: RpcSettings) -> RpcServer:
+    """Return the server for the calls of other nodes."""
     ask = ask_supervisor(context.world, DataFolder(context.data))
     handlers = node_handlers(node, context.world, ask, partial(survey, node))
     handlers |= delivery_handlers(context.world, context.data)
@@ -209,8 +214,7 @@ async def _serve_nodes(context: RoleContext, node: Node, listener: Listener) -> 
     handlers |= administration_handlers(running)
     tls = native_tls(context.config[NodesSettings], context.world.clock)
     enroll = partial(serve_enrollment, context.world, context.data)
-    server = RpcServer(context.world, node.peers.identity, handlers, RpcSettings(), tls, enroll)
-    await server.serve(listener, context.stopping)
+    return RpcServer(context.world, node.peers.identity, handlers, settings, tls, enroll)
 
 
 class _Observer:

@@ -25,7 +25,6 @@ from storage.placement.node_file import NodeIdentity, write_node
 from storage.placement.rings import ACCOUNTS, CONTAINERS, Rings, ring_path
 from storage.placement.voters import Placement
 from storage.settings import StorageSettings
-from storage.simulation.doors.site import ADDRESS
 from storage.simulation.doors.users import USERS_FILE
 from storage.simulation.faults import DATA, FaultInjector
 from storage.simulation.index import MAP_SIZE_BYTES
@@ -82,7 +81,7 @@ class Shape:
         has_shards: whether containers are split and merged.
         has_packs: whether it starts with packs; otherwise it converts to them on the last day.
         has_index_disks: whether indexes are on other disks than their devices.
-        is_paired: whether it has a standby site, or is one.
+        is_paired: whether a standby site follows all its accounts.
     """
 
     nodes: int
@@ -211,36 +210,43 @@ class Cluster:
         internet: the network between them.
         machines: all machines.
         abandoned: dead devices that an operator has begun to remove; they never return.
-        standby: the site that follows this one.
+        second: the other cluster of the run, whose time passes with this one's.
     """
 
-    def __init__(self, shape: Shape, random: Random, faults: FaultInjector) -> None:
+    def __init__(
+        self, shape: Shape, random: Random, faults: FaultInjector, identity: Identity = IDENTITY
+    ) -> None:
+        self._identity = identity
         self.shape = shape
-        self.hasher = PathHasher(bytes.fromhex(IDENTITY.hash_salt))
+        self.hasher = PathHasher(bytes.fromhex(identity.hash_salt))
         self.faults = faults
         self.internet = Internet(random, DELAYS_S_MAX[random.randrange(len(DELAYS_S_MAX))])
         self._random = random
         self.config = _Settings(shape)
         files = make_rings(shape)
         self.machines = [
-            Machine(
-                number,
-                range(number * shape.devices, (number + 1) * shape.devices),
-                shape.workers,
-                self.config,
-                random,
-                self.internet,
-                address_of(number),
-                faults,
-            )
+            self.create_machine(number, range(number * shape.devices, (number + 1) * shape.devices))
             for number in range(shape.nodes)
         ]
         self.abandoned: set[int] = set()
-        self.standby: Cluster | None = None
+        self.second: Cluster | None = None
         for machine in self.machines:
             self._furnish(machine, files)
         if shape.has_packs:
             self.finish_upgrade()
+
+    def create_machine(self, number: int, devices: range) -> Machine:
+        """Return a machine on the cluster's network, with an empty disk."""
+        return Machine(
+            number,
+            devices,
+            self.shape.workers,
+            self.config,
+            self._random,
+            self.internet,
+            address_of(number),
+            self.faults,
+        )
 
     def configure(self, section: type[Any], **values: object) -> None:
         """Change settings of all machines, for the processes that start from now on."""
@@ -254,16 +260,13 @@ class Cluster:
     def _furnish(self, machine: Machine, files: dict[str, bytes]) -> None:
         """Create a node's data folder."""
         disk, number = machine.disk, machine.number
-        write_cluster(disk, DATA.root, IDENTITY)
+        write_cluster(disk, DATA.root, self._identity)
         features = [one for one in all_features() if one.scope is Scope.CLUSTER and one != PACKS]
         if not self.shape.has_packs:
             extend_record(disk, DATA.root, FeatureRecord.of(features))
         node_id = f"{number:032x}"
         write_node(disk, DATA.root, NodeIdentity(node_id, number, address_of(number)))
         write_policies(disk, DATA.rings, self.shape.policies)
-        if self.shape.is_paired:
-            machine.is_paired = True
-            machine.front_address = ADDRESS
         disk.replace(DATA.users, USERS_FILE)
         for name, data in files.items():
             disk.replace(ring_path(DATA.rings, name), data)
@@ -274,9 +277,9 @@ class Cluster:
         """Create an empty device."""
         world = replace(simulated_world(0), random=self._random)
         folder = machine.folder(device)
-        folder.format(world, IDENTITY.cluster_id, device, MAP_SIZE_BYTES, is_filled=is_filled)
+        folder.format(world, self._identity.cluster_id, device, MAP_SIZE_BYTES, is_filled=is_filled)
         if self.shape.has_index_disks:  # a folder stands for the link: this disk has none
-            label = Label(IDENTITY.cluster_id, device, self._random.randbytes(16).hex())
+            label = Label(self._identity.cluster_id, device, self._random.randbytes(16).hex())
             write_label(machine.disk, folder.index_link, label)
             folder.set_index_id(label.index_id)
 
@@ -289,6 +292,11 @@ class Cluster:
     def workers(self) -> list[Worker]:
         """The workers of all machines that are alive."""
         return [worker for machine in self.alive for worker in machine.workers]
+
+    def any_worker(self) -> Worker:
+        """Return a random one of `workers`."""
+        workers = self.workers
+        return workers[self._random.randrange(len(workers))]
 
     def rings(self) -> list[Rings]:
         """Return the rings of each machine that is alive."""
@@ -345,6 +353,12 @@ class Cluster:
 
     # Clocks
 
+    @property
+    def true_time_ms(self) -> int:
+        """What a correct clock shows."""
+        clock = self.machines[0].clock
+        return (clock.wall_ns() - clock.offset_ns) // 1_000_000
+
     def skew(self, machine: Machine, seconds: float) -> None:
         """Set a machine's clock off by this many seconds."""
         machine.clock.offset_ns = int(seconds * 1e9)
@@ -354,5 +368,5 @@ class Cluster:
         for machine in self.machines:
             machine.clock.offset_ns = 0
             machine.clock.skipped_s += seconds
-        if self.standby is not None:
-            self.standby.let_pass(seconds)
+        if self.second is not None:
+            self.second.let_pass(seconds)

@@ -88,8 +88,9 @@ SITE_KINDS = {
     LOGS_LOST: "a disk fills up",
     STANDBY_RESTORED: "a node loses power",
 }
-"""The same for `storage.simulation.standby`."""
-DATA = StorageFolder(Path("/data"))
+"""The same for `storage.simulation.sites`."""
+DATA = StorageFolder(Path("/simulated"))
+"""No real folder has this name; the delivery of keys looks for some files on the real disk."""
 _DEVICES = DATA.devices.name
 _INDEX = "index"
 _DEVICE_PART = len(DATA.devices.parts)

@@ -18,6 +18,7 @@ from typing import Any
 import trio
 
 from atoll import __version__
+from atoll.cluster import SECRET_SIZE_BYTES
 from atoll.config import Config
 from atoll.data_folder import DataFolder
 from atoll.errors import RefusedError
@@ -28,18 +29,14 @@ from atoll.world.interface import T
 from atoll.world.simulated import MemoryDisk, SimulatedClock
 from storage.device.folder import DeviceFolder
 from storage.device.recovery import DATA_FILE, RESTART_NEEDED
-from storage.fleet.recovery import recovery_handlers
 from storage.model.index import Index, IndexFailedError, IndexFullError, OpenIndex
-from storage.node.node import KEEPER_SLOT, Intervals, Node, node_handlers, open_node
-from storage.node.report import ask_supervisor
+from storage.node.node import KEEPER_SLOT, Intervals, Node, open_node
 from storage.node.running import Running
 from storage.placement.node_file import rpc_address
 from storage.placement.rings import Rings, read_rings
 from storage.placement.rings_file import FILE_NAME as RINGS_FILE
 from storage.processes.doors import Doors
-from storage.processes.feature_duty import survey
-from storage.processes.worker import CountedDoors
-from storage.rpc.server import RpcServer
+from storage.processes.worker import CountedDoors, node_server
 from storage.rpc.settings import RpcSettings
 from storage.simulation.doors.http import serve_http
 from storage.simulation.doors.s3 import S3Door
@@ -115,6 +112,13 @@ class Worker:
             raise ConnectionRefusedError(f"no worker {self.slot} at {self.machine.number}")
         return await process.ask(lambda: work(self._voices[voice]))
 
+    async def command(self, work: Callable[[Running], Awaitable[T]]) -> T:
+        """Run a function on the node, as a command of the operator does; raises as `call` does."""
+        if self.process is None or self.node is None:
+            raise ConnectionRefusedError(f"no worker {self.slot} at {self.machine.number}")
+        running = Running(self.process.world, DATA.root, self.machine.config, self.node)
+        return await self.process.ask(lambda: work(running))
+
     @property
     def trusts_clocks(self) -> bool:
         """Whether it considers all clocks correct.
@@ -134,10 +138,7 @@ class Worker:
         async with machine.open_node(process, self.slot) as node:
             context.status = lambda: {"rings": node.epochs.oldest}
             listener = await process.world.network.listen(machine.host.address)
-            ask = ask_supervisor(process.world, DATA_FOLDER)
-            handlers = node_handlers(node, process.world, ask, partial(survey, node))
-            handlers |= recovery_handlers(Running(process.world, DATA.root, machine.config, node))
-            server = RpcServer(process.world, node.peers.identity, handlers, RPC)
+            server = node_server(context, node, RPC)
             async with trio.open_nursery() as nursery:
                 await self._open_doors(context, node, nursery)
                 self.process, self.node = process, node
@@ -153,9 +154,8 @@ class Worker:
         app = CountedDoors(doors, node.epochs, None)
         self._voices = node.store, SwiftDoor(app, node), S3Door(app, context.world.clock)
         nursery.start_soon(node.store.quotas.run)
-        if self.machine.is_paired:
-            nursery.start_soon(doors.follow_site, trio.TASK_STATUS_IGNORED)
         if address := self.machine.front_address:
+            nursery.start_soon(doors.follow_site, trio.TASK_STATUS_IGNORED)
             nursery.start_soon(serve_http, app, await context.world.network.listen(address))
 
 
@@ -176,7 +176,6 @@ class Machine:
         lost_payload_opens: how often a process tried to open a payload of a dead device. Until the
             process notices the death, it still finds records in the index that it has open.
         is_dead: whether it has lost its power for good.
-        is_paired: whether its processes also do the work between two sites.
         front_address: where its workers serve HTTP to other clusters; empty for nowhere.
         clock: the clock that all its processes read.
         disk: the disk that holds all its devices.
@@ -200,7 +199,6 @@ class Machine:
         self.lost: dict[int, DeviceCopy] = {}
         self.lost_payload_opens = 0
         self.is_dead = False
-        self.is_paired = False
         self.front_address = ""
         self.config = config
         self.clock = SimulatedClock()
@@ -323,6 +321,10 @@ class Machine:
 
         async def answer(question: str) -> dict[str, object]:
             await trio.lowlevel.checkpoint()
+            if question == "config":
+                return {"settings": {}}
+            if question == "new-secret":
+                return {"secret": self._random.randbytes(SECRET_SIZE_BYTES).hex()}
             roles = [
                 {
                     "role": one.name.partition("-")[0],

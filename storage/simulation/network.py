@@ -213,12 +213,13 @@ class Pipe:
 class SimulatedStream:
     """One end of a connection."""
 
-    __slots__ = ("_incoming", "_network", "_outgoing")
+    __slots__ = ("_incoming", "_network", "_outgoing", "_peeked")
 
     def __init__(self, network: ProcessNetwork, incoming: Pipe, outgoing: Pipe) -> None:
         self._network = network
         self._incoming = incoming
         self._outgoing = outgoing
+        self._peeked = b""
         network.streams[self] = None
 
     async def send(self, data: Buffer, /) -> None:
@@ -229,9 +230,14 @@ class SimulatedStream:
     async def receive(self) -> bytes:
         """Return some bytes; none at the end of the stream."""
         await trio.lowlevel.checkpoint_if_cancelled()
-        data = await self._incoming.receive()
+        data, self._peeked = self._peeked or await self._incoming.receive(), b""
         self._network.check()
         return data
+
+    async def peek(self) -> bytes:
+        """Return the next byte, and leave it to be received."""
+        self._peeked = await self.receive()
+        return self._peeked[:1]
 
     async def aclose(self) -> None:
         """Close the connection at once."""
@@ -352,6 +358,12 @@ class ProcessNetwork:
         listening.append(listener)
         self.listeners[listener] = None
         return listener
+
+    def count_internal(self) -> int:
+        """Count the open connections within the cluster; pools keep idle ones to other clusters."""
+        hosts = self._internet.hosts
+        targets = [stream._outgoing.target for stream in self.streams]
+        return sum(hosts.get(target.address) is target for target in targets)
 
     def die(self, *, with_machine: bool) -> None:
         """End all connections. The kernel closes them, unless the machine is dead as well."""

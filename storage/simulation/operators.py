@@ -17,9 +17,7 @@ from storage.model.timestamp import ClockDriftError
 from storage.node.running import Running
 from storage.placement.rings_file import Stage
 from storage.simulation.cluster import HOUR_S, Cluster
-from storage.simulation.faults import DATA
 from storage.simulation.inspection import expect
-from storage.simulation.machine import Worker
 from storage.simulation.process import OperationCutError
 from storage.simulation.quiet import SETTLE_S
 
@@ -93,9 +91,9 @@ class Operators:
     async def _try(self, what: str, command: _Command) -> str:
         """Run a command on any node; return the result in one word."""
         await trio.sleep(self._random.random())
-        workers, outcome = self._cluster.workers, BEGUN
+        outcome = BEGUN
         try:
-            await _ask(workers[self._random.randrange(len(workers))], command)
+            await self._cluster.any_worker().command(command)
         except RingInputError:
             outcome = REFUSED
         except _FAILURES as error:
@@ -166,7 +164,7 @@ class Operators:
         drained = self._cluster.drained
         if drained:
             with trio.move_on_after(PROOF_S_MAX) as patience:
-                await _ask(self._cluster.workers[0], lambda one: prove_whole(one, lambda _: None))
+                await self._cluster.workers[0].command(lambda one: prove_whole(one, lambda _: None))
             if patience.cancelled_caught:
                 return f"{drained} are drained, and still not safe to remove"
         for number in drained:
@@ -189,12 +187,3 @@ async def _add(running: Running) -> None:
     number, change = add_device(running, Place(weight=1.0))
     prepare_device(running, number)
     await change.begin()
-
-
-async def _ask(worker: Worker, work: _Command) -> None:
-    """Run a function on a running node, as a command does."""
-    process, node = worker.process, worker.node
-    if process is None or node is None:
-        raise ConnectionRefusedError("nobody there")
-    running = Running(process.world, DATA.root, worker.machine.config, node)
-    await process.ask(lambda: work(running))

@@ -27,6 +27,7 @@ import storage.writer.conversion
 from atoll.cluster_time import ClusterTime
 from atoll.world import DiskError
 from atoll.world.memory_disk import MemoryBlockFile, MemoryDisk, MemoryFile
+from storage.administration.rotation import Census
 from storage.auditor.auditor import Auditor
 from storage.auditor.pack_audit import PackAudit
 from storage.device.checkpoints import Checkpoints
@@ -97,7 +98,7 @@ from storage.simulation.shard_bugs import (
     skip_versions,
     trust_map,
 )
-from storage.simulation.standby_bugs import ignore_tokens, ignore_waiting
+from storage.simulation.sites import bugs as site_bugs
 from storage.sites import change_feed, follower
 from storage.writer.compaction import Compaction
 from storage.writer.writer import Writer
@@ -439,7 +440,7 @@ BUGS = {
     ),
     "early-checkpoint": Bug(
         "a standby states a time although copies from before it are unfinished",
-        (Patch(follower.Follower, "progress", ignore_waiting),),
+        (Patch(follower.Follower, "progress", site_bugs.ignore_waiting),),
         (
             PAIRED,
             CHURN,
@@ -451,8 +452,43 @@ BUGS = {
     ),
     "trusted-log": Bug(
         "a standby does not notice that a change log has lost entries",
-        (Patch(change_feed, "coverage", ignore_tokens),),
+        (Patch(change_feed, "coverage", site_bugs.ignore_tokens),),
         (PAIRED, CHURN, suffering(LOGS_LOST)),
+        is_rare=True,
+    ),
+    "unnoticed-restore": Bug(
+        "a site that went back in time says that it is complete",
+        site_bugs.WITHOUT_MARKS,
+        (ALONE,),
+        seed=14,
+        is_rare=True,
+    ),
+    "discarded-writes": Bug(
+        "a former primary drops the writes that only it has",
+        site_bugs.WITHOUT_RECOVERY,
+        (ALONE,),
+        seed=69,
+        is_rare=True,
+    ),
+    "overwriting-import": Bug(
+        "an import replaces and deletes what clients wrote",
+        site_bugs.WITHOUT_LOCAL_CHANGES,
+        (ALONE,),
+        seed=1,
+        is_rare=True,
+    ),
+    "unsent-multipart": Bug(
+        "bucket replication skips multipart objects",
+        site_bugs.WITHOUT_MULTIPART,
+        (ALONE,),
+        seed=12,
+        is_rare=True,
+    ),
+    "uncounted-keys": Bug(
+        "a master key is erased although objects need it",
+        (Patch(Census, "outdated", lambda *_: 0),),
+        (ALONE,),
+        seed=4,
         is_rare=True,
     ),
     "unread-payloads": Bug(

@@ -23,14 +23,19 @@ from storage.simulation.disasters import Disasters
 from storage.simulation.doors.exchange import ACCOUNT
 from storage.simulation.faults import FaultInjector
 from storage.simulation.fragment_watch import FragmentWatch
+from storage.simulation.joins import Join
 from storage.simulation.key_rotations import KeyRotations
+from storage.simulation.master_keys import MasterKeys
 from storage.simulation.operators import Operators
 from storage.simulation.pack_faults import PackFaults
 from storage.simulation.quiet import Quiet
 from storage.simulation.reshards import Reshards
 from storage.simulation.seeded import run_seeded
+from storage.simulation.sites.failover import Failover
+from storage.simulation.sites.imports import Imports
+from storage.simulation.sites.replication import BucketReplication
+from storage.simulation.sites.standby import Standby
 from storage.simulation.slowness import Slowness
-from storage.simulation.standby import Standby
 from storage.simulation.transitions import Transitions
 from storage.simulation.workload import Client, count_clients, draw_mixture
 from storage.simulation.wrong_rows import AuditWatch, WrongRows
@@ -56,34 +61,16 @@ FRAMES = 8
 """How many stack frames are reported for an unexpected error."""
 
 
-class _Standby(Activity):
-    def __init__(self, run: RunContext) -> None:
-        super().__init__(run)
-        self._standby = Standby(run.cluster, run.checker, run.random)
-
-    @classmethod
-    def is_wanted(cls, run: RunContext) -> bool:
-        return run.cluster.shape.is_paired
-
-    async def background(self) -> None:
-        await self._standby.run()
-
-    async def prepare(self, day: int) -> None:
-        await self._standby.prepare(day)
-
-    async def disturb(self) -> None:
-        await self._standby.cause_faults()
-
-    async def finish(self) -> None:
-        await self._standby.finish()
-        self._run.outcomes["standby checked"] += self._standby.checks
-
-
 ACTIVITIES: tuple[type[Activity], ...] = (
     FragmentWatch,
     Slowness,
     KeyRotations,
-    _Standby,
+    Standby,
+    Failover,
+    Imports,
+    BucketReplication,
+    Join,
+    MasterKeys,
     Reshards,
     Transitions,
     Buckets,

@@ -14,7 +14,7 @@ from storage.placement.rings_file import Stage
 from storage.proxy.engine import Attributes, BytesBody
 from storage.simulation.cluster import IDENTITY, Cluster, Shape
 from storage.simulation.faults import FaultInjector
-from storage.simulation.operators import _add, _ask
+from storage.simulation.operators import _add
 from storage.simulation.seeded import run_seeded
 
 CASES = {
@@ -87,13 +87,13 @@ def test_survivors_serve_all_that_they_have(case):
         await trio.sleep(1)
         for machine in lost:
             machine.die()
-        await _ask(first, start_recovery)
-        await _ask(last, finish_recovery)
+        await first.command(start_recovery)
+        await last.command(finish_recovery)
         await trio.sleep(10)
         await last.call(partial(read, readable, "old"))
         await wait_for_rest(cluster)
         for worker in (first, last):
-            await _ask(worker, _add)
+            await worker.command(_add)
             await wait_for_rest(cluster)
         assert not cluster.newest.lost
         await first.call(partial(read, readable, "old"))
@@ -103,7 +103,7 @@ def test_survivors_serve_all_that_they_have(case):
         await trio.sleep(20)
         assert lost[0].rings.file.epoch < cluster.newest.file.floor
         with pytest.raises(OperatorError, match="went on without"):
-            await _ask(lost[0].workers[0], recovery.take_census)
+            await lost[0].workers[0].command(recovery.take_census)
         await last.call(partial(read, shape.containers, "new"))
 
     async def main():

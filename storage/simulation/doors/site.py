@@ -1,3 +1,0 @@
-"""The address at which a standby reaches its primary."""
-
-ADDRESS = "primary:80"

@@ -1,0 +1,1 @@
+"""Activities with a second cluster: standby sites, imports and bucket replication."""

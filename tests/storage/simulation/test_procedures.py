@@ -1,0 +1,46 @@
+"""The operators' procedures reach their ends, and their tenant's model is strict enough."""
+
+import pytest
+
+from storage.simulation import run
+from storage.simulation.cluster import Shape
+from storage.simulation.scenarios import shaped
+from storage.simulation.tenant import Slot, Write, possible_payloads
+
+KEY = Slot("bucket", "key")
+ONE, TWO = KEY._replace(payload="one"), KEY._replace(payload="two")
+CASES = {
+    "sites: switch": (run.Failover, 3),
+    "sites: force_promotion": (run.Failover, 69),
+    "sites: restore_standby": (run.Failover, 14),
+    "sites: restore_primary": (run.Failover, 102),
+    "import: complete": (run.Imports, 1),
+    "replication: complete": (run.BucketReplication, 12),
+    "master key: retired": (run.MasterKeys, 4),
+    "join: done": (run.Join, 42),
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("outcome", CASES)
+@pytest.mark.sample(outcome=["sites: restore_primary", "import: complete", "master key: retired"])
+def test_a_procedure_loses_nothing(outcome, monkeypatch):
+    activity, seed = CASES[outcome]
+    monkeypatch.setattr(run, "ACTIVITIES", (activity,))
+    nodes = 3 if activity is run.Join else 1
+    with shaped(Shape(nodes, 1, nodes, 1)).applied():
+        report = run.simulate(seed, 20)
+    assert not report.violation
+    assert report.outcomes[outcome]
+
+
+def test_only_the_last_acknowledged_write_or_an_unknown_one_may_show():
+    writes = [Write((KEY,), "unknown"), Write((KEY,), "one", 1), Write((KEY,), "two", 2)]
+    assert possible_payloads(writes[:1]) == {KEY: {None, "unknown"}}
+    assert possible_payloads(writes) == {KEY: {"two", "unknown"}}
+
+
+def test_a_version_stays_until_it_is_deleted():
+    writes = [Write((KEY, ONE), "one", 1), Write((KEY, TWO), "two", 2), Write((KEY,), None, 3)]
+    assert possible_payloads(writes) == {KEY: {None}, ONE: {"one"}, TWO: {"two"}}
+    assert possible_payloads([*writes, Write((TWO,), None, 4)]) == {ONE: {"one"}, TWO: {None}}
