@@ -27,7 +27,7 @@ class StorageSettings:
     )
     request_deadline_s: float = setting(
         3600.0,
-        "Maximum duration of a request. A payload file without a record is deleted after twice "
+        "Maximum duration of a request. Data that no record refers to is kept for at least twice "
         "this time.",
         low=1,
         high=7 * 86400,

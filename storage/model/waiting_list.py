@@ -13,20 +13,16 @@ from atoll.world import Clock
 
 SIZE_MAX: Final = 32_768
 WAITS_PER_AGE: Final = 12
+"""The usual wait is this many times shorter than an orphan's age: 10 minutes by default."""
 T = TypeVar("T")
 
 
 class WaitingList(Generic[T]):
-    """A bounded queue whose items become due after a fixed time on the monotonic clock.
+    """A bounded queue whose items become due after a fixed time on the monotonic clock."""
 
-    Args:
-        age_s: the age at which a write counts as abandoned. The wait is a fixed share of it: ten
-            minutes for the default of two hours.
-    """
-
-    def __init__(self, clock: Clock, age_s: float) -> None:
+    def __init__(self, clock: Clock, wait_s: float) -> None:
         self._clock = clock
-        self._wait_s = age_s / WAITS_PER_AGE
+        self._wait_s = wait_s
         self._entries: OrderedDict[str, tuple[float, int, T]] = OrderedDict()
         self._size = 0
 

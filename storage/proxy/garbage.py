@@ -29,7 +29,7 @@ from storage.model.mutation import DropFragments, Mutation, WithdrawObject
 from storage.model.object import ObjectRecord
 from storage.model.timestamp import Timestamp
 from storage.model.trash import inferred, to_trash
-from storage.model.waiting_list import WaitingList
+from storage.model.waiting_list import WAITS_PER_AGE, WaitingList
 from storage.proxy.engine import Engine, if_unchanged
 from storage.proxy.payloads.fanout import FAILURES
 from storage.replica.interface import Replica
@@ -203,15 +203,21 @@ class OrphanCollector(Collector):
 
     Args:
         age_s_min: no request lasts this long.
+        wait_factor: lengthens the usual wait.
     """
 
     def __init__(
-        self, engine: Engine, age_s_min: float, deadline_s: float = COMMIT_DEADLINE_S
+        self,
+        engine: Engine,
+        age_s_min: float,
+        deadline_s: float = COMMIT_DEADLINE_S,
+        *,
+        wait_factor: int = 1,
     ) -> None:
         super().__init__(engine, deadline_s)
         self._age_s_min = age_s_min
         self._waiting = WaitingList[tuple[Sequence[Candidate], Proof]](
-            engine.world.clock, age_s_min
+            engine.world.clock, wait_factor * age_s_min / WAITS_PER_AGE
         )
 
     def is_abandoned(self, written_s: float, age_s_min: float = 0.0) -> bool:

@@ -66,7 +66,8 @@ class PartSweeper:
         self._store = store
         self._placement = placement
         self._indexes = indexes
-        self._collector = OrphanCollector(store, age_s_min)
+        # By default this outlasts `PARTS_GRACE_S`, so what clients delete stays out of the trash.
+        self._collector = OrphanCollector(store, age_s_min, wait_factor=2)
         self._gates = {
             number: ScanGate(index, world.clock, max(age_s_min, TIER_AGE_S_MIN), idle_interval_s)
             for number, index in indexes.items()

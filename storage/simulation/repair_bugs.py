@@ -23,7 +23,7 @@ def trust_clock(_real: Real, time: Any, stamp_s: float, age_s: float) -> bool:
     return wall_s(time._clock) - stamp_s > age_s
 
 
-def skip_wait(real: Real, waiting: Any, clock: Any, _age_s: float) -> None:
+def skip_wait(real: Real, waiting: Any, clock: Any, _wait_s: float) -> None:
     """Let an orphan's second proof follow its first at once."""
     real(waiting, clock, 0.0)
 

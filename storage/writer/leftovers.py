@@ -20,7 +20,7 @@ from storage.model.seal import DamagedError
 from storage.model.timestamp import TIMESTAMP_SIZE_BYTES, milliseconds
 from storage.model.trash import read_entry
 from storage.model.versions import find_write
-from storage.model.waiting_list import WaitingList
+from storage.model.waiting_list import WAITS_PER_AGE, WaitingList
 
 FOLDERS = 256
 _SWEPT = Branch("payload: a file that no record names was removed")
@@ -51,7 +51,7 @@ class Leftovers:
         self._world = world
         self._remove = remove or payloads.remove
         self.age_ms_min = age_s_min * 1000
-        self._waiting = WaitingList[bytes](world.clock, age_s_min)
+        self._waiting = WaitingList[bytes](world.clock, age_s_min / WAITS_PER_AGE)
         self.removed = 0
 
     def run_once(self, folders: int = FOLDERS) -> int:

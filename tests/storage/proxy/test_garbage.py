@@ -124,3 +124,19 @@ async def test_parts_whose_object_was_briefly_invisible_stay(autojump_clock, mon
         later(env, WAIT_S + 1)
         await sweeper.run_once()
         assert len(await env.part_names()) == 2
+
+
+async def test_the_sweeper_does_not_overtake_a_clients_deletion(autojump_clock):
+    async with multipart_env() as env:
+        enable_trash(env.memory)
+        await env.complete(*await fill(env))
+        later(env, AGE_S + 1)
+        await env.store.delete_object(env.bucket, "k")
+        indexes = {0: env.memory.devices[0].index}
+        sweeper = PartSweeper(env.memory.world, env.store, env.placement, indexes, AGE_S)
+        for _ in range(60):
+            await sweeper.run_once()
+            await settle(env)
+            later(env, 30)
+        assert not await env.part_names()
+        assert not trashed(env.memory)

@@ -19,7 +19,7 @@ from tests.storage.memory_store import BytesBody
 from tests.storage.proxy.multipart.multipart_env import ACCOUNT, BUCKET, PART, Env, multipart_env
 
 AGE_S = 7200
-WAIT_S = 600
+WAIT_S = 1200
 PARTS = (b"a" * 3000, b"b" * 10)
 
 

@@ -149,7 +149,7 @@ async def test_a_jump_of_the_clock_spares_parts_that_have_no_upload_yet(autojump
         assert sum([await sweeper.run_once() for _ in range(20)]) == 0
         await trio.sleep(7201)
         assert sum([await sweeper.run_once() for _ in range(20)]) == 0
-        await trio.sleep(601)
+        await trio.sleep(1201)
         assert await sweeper.run_once() == 1
 
 
@@ -179,6 +179,6 @@ async def test_a_node_that_hears_no_other_spares_the_parts_of_what_it_takes_for_
         await trio.sleep(7201)
         for _ in range(20):
             await sweeper.run_once()
-            await trio.sleep(601)
+            await trio.sleep(1201)
         jump(clock, -2 * DAY_S)
         assert await env.get("o") == b"data"
