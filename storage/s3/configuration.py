@@ -16,6 +16,7 @@ from storage.model.container import ContainerRecord
 from storage.model.errors import (
     ContainerMissingError,
     ObjectMissingError,
+    OutcomeUnknownError,
     PreconditionFailedError,
     UnavailableError,
 )
@@ -178,10 +179,40 @@ class Configurations:
         return True
 
     async def _point(self, bucket: ContainerRecord, kind: str, document: ObjectRecord) -> None:
-        pointer = {POINTER + kind: document.write_id.hex()}
-        await self._engine.update_container(
-            bucket.account, bucket.name, pointer, bucket.is_same_generation
-        )
+        """Point to a document that was just stored, or to one that has replaced it meanwhile."""
+        for _ in range(LOOKS_MAX):
+            if await self._swap_pointer(bucket, document):
+                return
+            current = await self._engine.container(bucket.account, bucket.name)
+            if current is None or not current.is_same_generation(bucket):
+                raise ContainerMissingError(bucket.name)
+            container = await self._engine.container(bucket.account, configuration_of(bucket))
+            newest = None if container is None else await self._engine.object(container, kind)
+            if newest is None or newest.write_id.hex() == pointer_of(current, kind):
+                if self._engine.has_replicas(bucket):
+                    await run_out()  # the other request's change may not apply everywhere yet
+                return
+            bucket, document = current, newest
+        raise OutcomeUnknownError(f"The {kind} of {bucket.name} kept changing during an update.")
+
+    async def _swap_pointer(self, bucket: ContainerRecord, document: ObjectRecord) -> bool:
+        """Point to a document, unless the pointer has changed since `bucket` was read before it.
+
+        A pointer must not move back: workers would serve the old document from their caches.
+        """
+        name = POINTER + document.name
+
+        def is_unchanged(current: ContainerRecord) -> bool:
+            is_same = current.metadata.get(name) == bucket.metadata.get(name)
+            return is_same and current.is_same_generation(bucket)
+
+        try:
+            await self._engine.update_container(
+                bucket.account, bucket.name, {name: document.write_id.hex()}, is_unchanged
+            )
+        except ContainerMissingError:
+            return False
+        return True
 
     async def delete(self, bucket: ContainerRecord, kind: str) -> bool:
         """Delete a document; return whether there was one.
@@ -216,7 +247,7 @@ class Configurations:
                 return None
             record, opening = found
             if record.write_id.hex() != pointer and not bucket.is_read_only:
-                await self._point(bucket, kind, record)
+                await self._swap_pointer(bucket, record)
             try:
                 async with opening as payload:
                     if payload.whole is not None:

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import pytest
 
 from storage.model.container import ContainerRecord
 from storage.s3.configuration import Configurations, pointer_of
+from tests.storage.pauses import paused
 from tests.storage.s3.s3_harness import S3, Client
 
 
@@ -98,3 +101,33 @@ async def test_what_is_parsed_is_kept_within_bounds(
     assert await documents.get(await bucket_of(s3), "c", parse) == "c"
     assert await documents.get(await bucket_of(s3), "a", parse) == "a"
     assert parse.parsed == [b"a", b"b", b"c", b"a"]
+
+
+@pytest.mark.parametrize("last", ["three", None])
+async def test_a_slow_reader_does_not_bring_a_cached_document_back(s3, documents, last):
+    store, parse = s3.memory.store, Counting()
+    await documents.put(await bucket_of(s3), "notes", b"one")
+    read = partial(Configurations(store).get, await bucket_of(s3), "notes", parse)
+    await documents.put(await bucket_of(s3), "notes", b"two")
+    assert await documents.get(await bucket_of(s3), "notes", parse) == "two"
+    async with paused(read, store, "update_container"):
+        if last:
+            await documents.put(await bucket_of(s3), "notes", last.encode())
+        else:
+            await documents.delete(await bucket_of(s3), "notes")
+    assert await documents.get(await bucket_of(s3), "notes", parse) == last
+
+
+@pytest.mark.parametrize("last", ["three", None])
+async def test_a_slow_writer_does_not_bring_a_cached_document_back(s3, documents, last):
+    store, parse = s3.memory.store, Counting()
+    await documents.put(await bucket_of(s3), "notes", b"one")
+    write = partial(Configurations(store).put, await bucket_of(s3), "notes", b"two")
+    async with paused(write, store, "update_container"):
+        for _ in range(2):  # the first read moves the pointer, and the second caches under it
+            assert await documents.get(await bucket_of(s3), "notes", parse) == "two"
+        if last:
+            await documents.put(await bucket_of(s3), "notes", last.encode())
+        else:
+            await documents.delete(await bucket_of(s3), "notes")
+    assert await documents.get(await bucket_of(s3), "notes", parse) == last
