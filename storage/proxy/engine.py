@@ -359,6 +359,13 @@ class Engine(Protocol):
     ) -> ObjectRecord | None:
         """Return a version or its tombstone, even from before the container was created anew."""
 
+    async def all_copies(self, container: ContainerRecord, name: str) -> list[ObjectRecord]:
+        """Return a name's records on all voters, even those of failed writes, which may still win.
+
+        Raises:
+            UnavailableError: a voter does not answer.
+        """
+
     async def current_version(self, container: ContainerRecord, name: str) -> ObjectRecord | None:
         """Return what `object` returns, or the delete marker that hides the older versions."""
 

@@ -293,6 +293,9 @@ class Store:
     ) -> ObjectRecord | None:
         return await self.objects.trace(container, name, version)
 
+    async def all_copies(self, container: ContainerRecord, name: str) -> list[ObjectRecord]:
+        return await self.objects.all_copies(container, name)
+
     async def current_version(self, container: ContainerRecord, name: str) -> ObjectRecord | None:
         if container.is_importing:
             return await self._imports_of(container).find(container, name, None)

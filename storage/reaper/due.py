@@ -20,8 +20,9 @@ from storage.model.due import Due, DueKind
 from storage.model.mutation import ClearDue
 from storage.model.object import POLICY_SIZE_BYTES, PREFIX_SIZE_BYTES
 from storage.model.tiers import TierObject
-from storage.model.timestamp import Timestamp
+from storage.model.timestamp import Timestamp, seconds
 from storage.placement.epochs import Epochs
+from storage.proxy.erasure.repair import RESENDS_MAX
 from storage.proxy.multipart.part_reclaim import PartReclaimer
 from storage.proxy.store import Store
 from storage.replica import reads
@@ -132,9 +133,12 @@ async def _settle(due: Due, store: Store, replica: LocalReplica, report: DueRepo
             report.expired += await store.expire_object(container, name, version, write_id)
         return True
     if due.kind == DueKind.RECLAIM_PARTS:
-        account, container_name, name, _, upload_id = due.names
-        reclaimer = PartReclaimer(store)
-        report.reclaimed += await reclaimer.release(account, container_name, name, upload_id)
+        account, container_name, name, write_id, upload_id = due.names
+        resend_s_max = RESENDS_MAX * store.records.context.settings.write_deadline_s
+        may_return = due.time_s - PARTS_GRACE_S <= seconds(write_id) + resend_s_max
+        report.reclaimed += await PartReclaimer(store).release(
+            account, container_name, name, upload_id, may_return=may_return
+        )
         return True
     if due.kind == DueKind.RECLAIM_TIER:
         account, replaced, *fields = due.names

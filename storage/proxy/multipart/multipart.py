@@ -25,7 +25,15 @@ from atoll.config import setting
 from atoll.world import World, wall_ms, wall_s
 from storage.device.pack_format import PACKED_BYTES_MAX
 from storage.model.container import ContainerRecord
-from storage.model.errors import OutcomeUnknownError, StoreError, VersionMissingError
+from storage.model.errors import (
+    OutcomeUnknownError,
+    PreconditionFailedError,
+    QuotaExceededError,
+    StoreError,
+    StoreFullError,
+    UnavailableError,
+    VersionMissingError,
+)
 from storage.model.object import ObjectRecord
 from storage.model.reserved import parts_of, uploads_of
 from storage.model.row import STORAGE_CLASS
@@ -47,7 +55,7 @@ from storage.proxy.multipart.completion import (
     assemble,
     check_order,
 )
-from storage.proxy.multipart.errors import NoSuchUploadError
+from storage.proxy.multipart.errors import MultipartError, NoSuchUploadError
 from storage.proxy.multipart.gated_body import GatedBody
 from storage.proxy.multipart.part_reclaim import PartReclaimer
 from storage.proxy.multipart.parts import (
@@ -71,6 +79,8 @@ from storage.proxy.system_containers import ensure_container
 
 _POLL_INTERVAL_S: Final = 0.25
 _RELEASE_DEADLINE_S: Final = 5.0
+_REFUSALS: Final = (MultipartError, PreconditionFailedError, QuotaExceededError, StoreFullError)
+"""The errors after which a completion has certainly stored nothing."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -243,7 +253,8 @@ class Multipart:
             if now.completion is not None:
                 raise NoSuchUploadError(upload.id)
         except NoSuchUploadError:
-            await self.reclaim_parts(bucket.account, bucket.name, upload.key, upload.id)
+            with suppress(UnavailableError):  # the sweep removes what is left
+                await self.reclaim_parts(bucket.account, bucket.name, upload.key, upload.id)
             raise
         older = [one for one in listed if one.written < record.created]
         if older and now.state is UploadState.OPEN:
@@ -367,11 +378,14 @@ class Multipart:
             aborted = self._clock.now()
             if await self._uploads.delete(bucket, held):
                 break
+        if held.state is UploadState.CLAIMED and not held.lease_ms:
+            return  # a failed completion's record may still be on its way, so the sweep decides
         attempts = await self._parts.of_upload(bucket, key, upload_id)
         if held.state is UploadState.OPEN and all(part.written < aborted for part in attempts):
             await self._parts.drop(bucket, attempts)
         else:  # a completion may have used them, or a switch of sites has copied the upload again
-            await self.reclaim_parts(bucket.account, bucket.name, key, upload_id)
+            with suppress(UnavailableError):  # the sweep removes what is left
+                await self.reclaim_parts(bucket.account, bucket.name, key, upload_id)
 
     async def _claim(
         self, bucket: ContainerRecord, held: Upload, selection: PartSelection
@@ -438,7 +452,9 @@ class Multipart:
             )
             record = await self._put(bucket, claimed, request, records)
         except Exception as error:
-            if not await self._release(bucket, claimed):
+            is_unused = held.state is UploadState.OPEN and isinstance(error, _REFUSALS)
+            released = held if is_unused else claimed._replace(lease_ms=0)
+            if not await self._release(bucket, claimed, released):
                 raise NoSuchUploadError(held.id) from error
             raise
         return await self._finish(bucket, claimed, record, prepared)
@@ -466,14 +482,14 @@ class Multipart:
             write_id=request.write_id,
         )
 
-    async def _release(self, bucket: ContainerRecord, claimed: Upload) -> bool:
-        """Release the claim, so that the next completion finds out what this one may have done.
+    async def _release(self, bucket: ContainerRecord, claimed: Upload, released: Upload) -> bool:
+        """End a claim. If it only expires, the next request finds out what it may have done.
 
         Returns:
             Whether the upload may still exist.
         """
         with trio.move_on_after(_RELEASE_DEADLINE_S, shield=True), suppress(StoreError):
-            if await self._uploads.change(bucket, claimed, claimed._replace(lease_ms=0)) is None:
+            if await self._uploads.change(bucket, claimed, released) is None:
                 return await self._uploads.find(bucket, claimed.key, claimed.id) is not None
         return True
 

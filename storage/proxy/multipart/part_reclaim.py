@@ -2,6 +2,7 @@
 
 A part is needed while its upload can still be completed, or while the manifest of a version of the
 object names it. Only manifests decide, because they never change and clients cannot amend them.
+That includes the manifest of a failed completion on a single voter, because it may still win.
 Every step is safe to repeat, and may be interrupted at any point.
 """
 
@@ -111,12 +112,20 @@ class PartReclaimer:
             return 0  # the sweeper purges the hidden containers of a deleted bucket
         return await Collector(self._engine).collect(*await self.find(record, key, upload_id))
 
-    async def release(self, account: str, bucket: str, key: str, upload_id: str) -> int:
-        """Do what `reclaim` does, without the trash, after a client has deleted the object."""
+    async def release(
+        self, account: str, bucket: str, key: str, upload_id: str, *, may_return: bool = True
+    ) -> int:
+        """Do what `reclaim` does, without the trash, after a client has deleted the object.
+
+        Args:
+            may_return: whether its writer could still send the record again after the deletion.
+        """
         record = await self._engine.container(account, bucket)
         if record is None:
             return 0
-        return await self._parts.drop(record, await self._unused(record, key, upload_id))
+        return await self._parts.drop(
+            record, await self._unused(record, key, upload_id, may_return)
+        )
 
     async def find(
         self, bucket: ContainerRecord, key: str, upload_id: str
@@ -126,16 +135,25 @@ class PartReclaimer:
         names = [part.name for part in candidates]
         return candidates, partial(self._are_unused, bucket, key, upload_id, names)
 
-    async def _unused(self, bucket: ContainerRecord, key: str, upload_id: str) -> list[Part]:
+    async def _unused(
+        self, bucket: ContainerRecord, key: str, upload_id: str, may_return: bool = True
+    ) -> list[Part]:
         advance_request_time()  # the container of parts must not be older than the bucket
         parts = await self._parts.of_upload(bucket, key, upload_id)
         if not parts:
             return []
-        answers = await self._are_unused(bucket, key, upload_id, [part.name for part in parts])
+        answers = await self._are_unused(
+            bucket, key, upload_id, [part.name for part in parts], may_return
+        )
         return list(compress(parts, answers))
 
     async def _are_unused(
-        self, bucket: ContainerRecord, key: str, upload_id: str, names: Sequence[str]
+        self,
+        bucket: ContainerRecord,
+        key: str,
+        upload_id: str,
+        names: Sequence[str],
+        may_return: bool = True,
     ) -> list[bool]:
         current = await self._engine.container(bucket.account, bucket.name)
         if current is None:
@@ -145,5 +163,9 @@ class PartReclaimer:
         if upload is not None and upload.completion is None:
             return [False] * len(names)
         composites = await self.composites_of(current, key, upload_id)
+        if may_return and not composites:
+            copies = await self._engine.all_copies(current, key)
+            if any(copy.is_data and copy.parts == upload_id for copy in copies):
+                raise UnavailableError(f"{key}: a minority of its devices still has its manifest")
         used = {part.name for _, manifest in composites for part in manifest.segments}
         return [name not in used for name in names]

@@ -16,6 +16,7 @@ from storage.proxy.engine import Lookup, OpenedPayload
 from storage.proxy.objects.stored import StoredPayloads
 from storage.proxy.payloads.reading import InlinePayload
 from storage.proxy.registers.records import Records
+from storage.replica import reads
 
 
 class Objects:
@@ -23,6 +24,7 @@ class Objects:
 
     def __init__(self, records: Records, payloads: StoredPayloads) -> None:
         self._placement = records.context.placement
+        self._voters = records.context.voters
         self._reachable = records.reachable
         self._registers = records.registers
         self._writes = records.writes
@@ -55,6 +57,21 @@ class Objects:
         if container.is_moving:
             return (await self._read_moving(container, name, version))[1]
         return await self._read(container, name, version)
+
+    async def all_copies(self, container: ContainerRecord, name: str) -> list[ObjectRecord]:
+        """See `Engine.all_copies`."""
+        copies: list[ObjectRecord] = []
+        for view in (container, container.moved) if container.is_moving else (container,):
+            copies += await self._read_all_voters(self._writes.name(view, name))
+        return [record for record in copies if record.container_id == container.id]
+
+    async def _read_all_voters(self, name: Name) -> list[ObjectRecord]:
+        answers = await self._voters.read(
+            name.voters, lambda replica: replica.read(reads.RECORDS, name.prefix), everyone=True
+        )
+        if len(answers) < len(name.voters):
+            raise UnavailableError("a device that may hold a record of the object is down")
+        return [record for records in answers.values() for record in records]
 
     async def _read_moving(
         self, container: ContainerRecord, name: str, version: bytes | None

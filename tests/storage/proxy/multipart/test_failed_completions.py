@@ -1,0 +1,111 @@
+"""The record of a failed completion may still win, so its parts must stay until that is known."""
+
+from contextlib import suppress
+
+import pytest
+import trio
+
+from storage.model.errors import OutcomeUnknownError, UnavailableError
+from storage.model.mutation import Authority
+from storage.proxy.engine import Versioning
+from storage.proxy.multipart.errors import InvalidPartError
+from tests.storage.proxy.multipart.multipart_env import BUCKET, multipart_env
+from tests.storage.proxy.test_transitions import sweep
+
+DATA = b"the only part"
+
+
+@pytest.fixture
+async def env():
+    async with multipart_env(devices=3, replicas=3) as env:
+        yield env
+
+
+def keep_only(env, *devices):
+    for number, device in env.memory.devices.items():
+        device.replica.failed = None if number in devices else "pulled"
+
+
+async def deliver(env, request, *devices):
+    for number in devices:
+        await env.memory.devices[number].replica.commit([request], 5)
+
+
+async def fail_and_abort(env, **options):
+    """Abort an upload whose completion has timed out; return the record that is on its way."""
+    upload, writes, sent = await env.begin("o"), env.store.records.writes, []
+    parts, send = [await env.part(upload, 1, DATA)], writes.send
+
+    async def time_out(target, requests, *arguments, **options):
+        if target.container.name != BUCKET:
+            return await send(target, requests, *arguments, **options)
+        sent.append(requests[0])
+        raise OutcomeUnknownError("no device has answered")
+
+    writes.send = time_out
+    with pytest.raises(OutcomeUnknownError):
+        await env.complete(upload, parts, **options)
+    writes.send = send
+    await env.multipart.abort(env.bucket, "o", upload.id)
+    return sent[0]
+
+
+async def clean_up(env):
+    for _ in range(2):
+        with suppress(UnavailableError):
+            await sweep(env.memory)
+
+
+async def test_a_record_that_arrives_after_the_abort_is_readable(autojump_clock, env):
+    await deliver(env, await fail_and_abort(env), 0, 1)
+    assert await env.get("o") == DATA
+
+
+@pytest.mark.parametrize("versioned", [Versioning.OFF, Versioning.ENABLED])
+@pytest.mark.parametrize("holder", range(3))
+async def test_a_record_on_a_silent_device_keeps_its_parts(autojump_clock, env, holder, versioned):
+    await deliver(env, await fail_and_abort(env, versioned=versioned), holder)
+    keep_only(env, *{0, 1, 2} - {holder})
+    await clean_up(env)
+    keep_only(env, holder, (holder + 1) % 3)
+    assert await env.get("o") == DATA
+
+
+async def test_the_parts_go_once_no_device_has_the_record(autojump_clock, env):
+    await fail_and_abort(env)
+    await clean_up(env)
+    assert await env.part_names() == []
+
+
+async def test_a_record_that_was_resent_past_its_deletion_is_readable(autojump_clock, env):
+    request = await fail_and_abort(env)
+    await deliver(env, request, 0, 1, 2)
+    await env.store.delete_object(env.bucket, "o")
+    await trio.sleep(1)
+    now = env.memory.clock.now()
+    record = request.record._replace(created=now, changed=now)
+    await deliver(env, request._replace(record=record, authority=Authority.PEER), 0)
+    keep_only(env, 1, 2)
+    await clean_up(env)
+    keep_only(env, 0, 1)
+    assert await env.get("o") == DATA
+
+
+async def test_deleting_an_old_object_frees_its_parts_during_an_outage(autojump_clock, env):
+    upload = await env.begin("o")
+    await env.complete(upload, [await env.part(upload, 1, DATA)])
+    await clean_up(env)
+    keep_only(env, 1, 2)
+    await env.store.delete_object(env.bucket, "o")
+    await clean_up(env)
+    assert await env.part_names() == []
+
+
+async def test_an_abort_after_a_refusal_frees_the_parts_during_an_outage(autojump_clock, env):
+    upload = await env.begin("o")
+    part = await env.part(upload, 1, DATA)
+    keep_only(env, 1, 2)
+    with pytest.raises(InvalidPartError):
+        await env.complete(upload, [part._replace(number=2)])
+    await env.multipart.abort(env.bucket, "o", upload.id)
+    assert await env.part_names() == []
