@@ -50,6 +50,7 @@ from storage.proxy.registers.writes import Writes
 from storage.replicator.obsolete import ObsoleteRecords
 from storage.sharder.copier import ShardCopier
 from storage.simulation import repair_bugs
+from storage.simulation.buckets.bugs import PURGE_BY_NAME, SLOW_DELETE_BUCKET
 from storage.simulation.cluster import Shape
 from storage.simulation.deaths import DEVICE_DIES
 from storage.simulation.faults import (
@@ -490,6 +491,11 @@ BUGS = {
         (ALONE,),
         seed=4,
         is_rare=True,
+    ),
+    "purged-successor": Bug(
+        "DeleteBucket purges hidden containers by name, which the next bucket already uses",
+        PURGE_BY_NAME,
+        SLOW_DELETE_BUCKET,
     ),
     "unread-payloads": Bug(
         "the audit does not read payloads",

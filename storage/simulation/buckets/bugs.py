@@ -17,8 +17,10 @@ from storage.model.tiers import tiers_of
 from storage.model.trash import inferred
 from storage.proxy.engine import Engine
 from storage.proxy.listings.containers import Containers
+from storage.simulation.buckets.successors import RecreatedBuckets
 from storage.simulation.buckets.workload import Workload
 from storage.simulation.patches import Patch, Real
+from storage.simulation.scenarios import ALONE, delayed, suffering
 
 
 def with_workloads(*kinds: type[Workload]) -> Patch:
@@ -51,3 +53,9 @@ async def _purge_without_proof(real: Real, engine: Engine, bucket: ContainerReco
 SHARED_NAMES = Patch(Containers, "create", _create_without_id)
 """Buckets of one name share their hidden containers, as before an upgrade is finished."""
 PURGE_BY_NAME = (SHARED_NAMES, Patch(storage.s3.buckets, "purge_bucket", _purge_without_proof))
+SLOW_DELETE_BUCKET = (
+    ALONE,
+    with_workloads(RecreatedBuckets),
+    delayed(Containers, "delete", after_s=1.0),
+    suffering(),
+)

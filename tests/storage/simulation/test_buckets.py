@@ -13,7 +13,7 @@ from storage.model.reserved import configuration_of, parts_of
 from storage.reaper.parts import PartSweeper
 from storage.simulation import run
 from storage.simulation.buckets import activity
-from storage.simulation.buckets.bugs import with_workloads
+from storage.simulation.buckets.bugs import SHARED_NAMES, with_workloads
 from storage.simulation.buckets.history import History
 from storage.simulation.buckets.model import Bucket, Content
 from storage.simulation.buckets.session import Request
@@ -21,6 +21,7 @@ from storage.simulation.buckets.upload import Upload
 from storage.simulation.buckets.workload import Workload
 from storage.simulation.faults import DATA
 from storage.simulation.machine import SWIFT
+from storage.simulation.planted import BUGS
 from storage.simulation.scenarios import ALONE, suffering
 
 STEPS = 10
@@ -93,6 +94,12 @@ def test_all_workloads_pass_without_faults(simulate_alone):
 def test_all_workloads_pass_under_faults(seed):
     with with_workloads(*activity.WORKLOADS).applied():
         assert not run.simulate(seed, STEPS).violation
+
+
+@pytest.mark.slow
+def test_a_slow_purge_spares_a_successor_that_shares_its_hidden_containers():
+    with replace(BUGS["purged-successor"], patches=(SHARED_NAMES,)).planted():
+        assert not run.simulate(0, STEPS).violation
 
 
 class Stored(Workload):
