@@ -74,6 +74,9 @@ class Activity:
     async def disturb(self) -> None:
         """Work or cause faults until cancelled at the end of a day."""
 
+    async def settle(self) -> None:
+        """Wait for what the day has left unfinished, if the cluster cannot heal before that."""
+
     async def check_at_rest(self) -> None:
         """Check the cluster after each night, when it has healed."""
 

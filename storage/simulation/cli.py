@@ -9,26 +9,27 @@ import subprocess
 import sys
 from collections import Counter
 from collections.abc import Iterable, Mapping
-from contextlib import nullcontext
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import NoReturn
 
 import click
 
 from atoll import __version__
-from atoll.branch import branches
 from atoll.compiled import INTERPRETED, is_current
 from atoll.log import silence
 from atoll.world import real_world
 from storage.simulation.cluster import NODES_MAX
-from storage.simulation.planted import BUGS, planted
-from storage.simulation.run import DAYS, Report, simulate
+from storage.simulation.planted import BUGS
+from storage.simulation.run import DAYS, Report
+from storage.simulation.sweep import Sweep
 
 EXIT_VIOLATION = 1
 SEEDS_MAX = 10**9
 STEPS = 200
 STEPS_MAX = 10**6
+JOBS_MAX = 1024
+PROGRESS_RUNS = 100
 MINUTES_MAX = 24 * 60
 
 
@@ -43,7 +44,7 @@ class Summary:
         outcomes: how often each operation had each outcome.
         faults: how often each fault happened.
         broken: reports of the runs that broke a promise.
-        before: how often each branch had been reached before these runs.
+        branches: how often each branch was reached.
     """
 
     seeds: int = 0
@@ -52,12 +53,7 @@ class Summary:
     outcomes: Counter[str] = field(default_factory=Counter)
     faults: Counter[str] = field(default_factory=Counter)
     broken: list[Report] = field(default_factory=list)
-    before: dict[str, int] = field(default_factory=branches)
-
-    @property
-    def branches(self) -> dict[str, int]:
-        """How often each branch was reached by these runs."""
-        return {name: count - self.before.get(name, 0) for name, count in branches().items()}
+    branches: Counter[str] = field(default_factory=Counter)
 
     def add(self, report: Report) -> None:
         """Add the results of one run."""
@@ -66,8 +62,9 @@ class Summary:
         self.virtual_s += report.seconds
         self.outcomes.update(report.outcomes)
         self.faults.update(report.faults)
+        self.branches.update(report.branches)
         if report.violation:
-            self.broken.append(report)
+            self.broken.append(replace(report, events=[]))
 
     def as_json(self) -> str:
         """Return everything as one JSON object."""
@@ -78,7 +75,7 @@ class Summary:
                 "virtual_s": round(self.virtual_s, 3),
                 "violations": [
                     {"seed": one.seed, "violation": one.violation, "trace": one.trace}
-                    for one in self.broken
+                    for one in sorted(self.broken, key=lambda report: report.seed)
                 ],
                 "outcomes": dict(sorted(self.outcomes.items())),
                 "faults": dict(sorted(self.faults.items())),
@@ -106,6 +103,11 @@ class Summary:
     type=click.IntRange(1, STEPS_MAX),
     help=f"Operations of all clients in a run; {STEPS} if no minutes are given.",
 )
+@click.option(
+    "--jobs",
+    type=click.IntRange(1, JOBS_MAX),
+    help="Number of processes; by default one for each core.",
+)
 @click.option("--plant", metavar="BUG", help="Inject a known bug; `list` shows them.")
 @click.option("--volumes", is_flag=True, help="Run guests on volumes.")
 @click.option("--trace", is_flag=True, help="Print every event of failed runs.")
@@ -118,6 +120,7 @@ def simulate_command(
     nodes: int | None,
     minutes: float | None,
     steps: int | None,
+    jobs: int | None,
     plant: str | None,
     volumes: bool,
     trace: bool,
@@ -133,7 +136,7 @@ def simulate_command(
     if plant == "list":
         click.echo("\n".join(f"{name:24}{bug.what}" for name, bug in BUGS.items()))
         return
-    if plant is not None and _is_compiled():
+    if _is_compiled():
         _interpret()
     world = real_world()
     silence()  # the trace shows what happens
@@ -143,15 +146,16 @@ def simulate_command(
     steps = steps or (STEPS if minutes is None else STEPS_MAX)
     day_s = math.inf if minutes is None else minutes * 60 / DAYS
     summary = Summary()
-    with planted(plant) if plant is not None else nullcontext():
-        for number in range(first, first + seeds):
-            report = simulate(number, steps, nodes, day_s)
-            summary.add(report)
-            if report.violation and not as_json:
-                if trace:
-                    click.echo("\n".join(report.events))
-                click.echo(f"seed {number} of {report.shape} broke a promise: {report.violation}")
-                click.echo(how_to_repeat(context.params, number))
+    sweep = Sweep(steps, nodes, day_s, plant)
+    for report in sweep.run(range(first, first + seeds), jobs or len(os.sched_getaffinity(0))):
+        summary.add(report)
+        if report.violation and not as_json:
+            if trace:
+                click.echo("\n".join(report.events))
+            click.echo(f"seed {report.seed} of {report.shape} broke a promise: {report.violation}")
+            click.echo(how_to_repeat(context.params, report.seed))
+        if summary.seeds % PROGRESS_RUNS == 0:
+            click.echo(f"{summary.seeds} of {seeds} runs from seed {first}", err=True)
     if as_json:
         click.echo(summary.as_json())
     else:
@@ -171,7 +175,7 @@ def _simulate_volumes(
     """Run guests on volumes, and exit."""
     from storage.simulation.volumes.command import list_bugs, run_seeds
 
-    for name in ("minutes", "trace"):
+    for name in ("minutes", "jobs", "trace"):
         if context.params[name]:
             raise click.UsageError(f"--{name} does not go with --volumes")
     if plant == "list":
@@ -189,9 +193,7 @@ def how_to_repeat(given: Mapping[str, object], seed: int) -> str:
     names = ("nodes", "minutes", "steps", "plant")
     options |= {name: given[name] for name in names if given.get(name)}
     flags = " ".join(f"--{name} {value}" for name, value in options.items())
-    # Compiled and interpreted code produce different runs from the same seed.
-    mode = "" if _is_compiled() else f"{INTERPRETED}=1 "
-    return f"repeat at {commit()}: {mode}atoll simulate {flags}"
+    return f"repeat at {commit()}: atoll simulate {flags}"
 
 
 def commit() -> str:
@@ -209,7 +211,7 @@ def _is_compiled() -> bool:
 
 
 def _interpret() -> NoReturn:
-    """Restart the program with interpreted code, because compiled functions cannot be replaced."""
+    """Restart with interpreted code: stalls and planted bugs cannot replace compiled functions."""
     os.environ[INTERPRETED] = "1"
     os.execv(sys.executable, sys.orig_argv)  # noqa: S606 - this very command
 

@@ -39,6 +39,7 @@ COLD_CLASS = "GLACIER"
 IDENTITY = Identity("c0" * 16, "5a" * 32, "7e" * 32, ("e5" * 32,))
 RECLAIM_AGE_S = 100
 HOUR_S = 3600
+DAY_S = 24 * HOUR_S
 WRITE_DEADLINE_S = 2.0
 REQUEST_DEADLINE_S = 20.0
 SHARD_ROWS_MAX = 2
@@ -82,6 +83,7 @@ class Shape:
         has_packs: whether it starts with packs; otherwise it converts to them on the last day.
         has_index_disks: whether indexes are on other disks than their devices.
         is_paired: whether a standby site follows all its accounts.
+        has_moves: whether operators move containers between storage policies.
     """
 
     nodes: int
@@ -94,6 +96,7 @@ class Shape:
     has_packs: bool = True
     has_index_disks: bool = False
     is_paired: bool = False
+    has_moves: bool = False
 
     @property
     def devices_of_all(self) -> int:
@@ -118,6 +121,8 @@ class Shape:
             texts.append("coded=ec:{}+{}".format(*self.coded))
         if self.has_tiers:
             texts.append(f"cold={self.replicas},class={COLD_CLASS}")
+        if self.has_moves and len(texts) == 1:
+            texts.append(f"other={self.replicas}")
         return first_policies(texts)
 
     @property
@@ -149,6 +154,7 @@ def draw_shape(random: Random, nodes: int | None = None) -> Shape:
     shapes = [one for one in SHAPES if nodes in (None, one.nodes)]
     if nodes is not None and not shapes:
         return Shape(nodes, 1, min(nodes, 3), 1, (2, 2) if nodes > 3 else None)
+    shapes += [one for one in shapes if one.nodes == 1]  # they cost a quarter of the CPU time
     return shapes[random.randrange(len(shapes))]
 
 
@@ -209,6 +215,7 @@ class Cluster:
     Attributes:
         internet: the network between them.
         machines: all machines.
+        lead_s: how far timestamps may be in the future, because a clock was ahead.
         abandoned: dead devices that an operator has begun to remove; they never return.
         second: the other cluster of the run, whose time passes with this one's.
     """
@@ -228,6 +235,8 @@ class Cluster:
             self.create_machine(number, range(number * shape.devices, (number + 1) * shape.devices))
             for number in range(shape.nodes)
         ]
+        self.lead_s = 0.0
+        self._placed: tuple[Rings, Placement] | None = None
         self.abandoned: set[int] = set()
         self.second: Cluster | None = None
         for machine in self.machines:
@@ -251,6 +260,11 @@ class Cluster:
     def configure(self, section: type[Any], **values: object) -> None:
         """Change settings of all machines, for the processes that start from now on."""
         self.config.simulated[section] = replace(self.config[section], **values)
+
+    def need_jobs(self, *jobs: str) -> None:
+        """Have the keepers run these jobs of `storage.simulation.keeper.OPTIONAL_JOBS`."""
+        for machine in self.machines:
+            machine.omitted_jobs.difference_update(jobs)
 
     def finish_upgrade(self) -> None:
         """Activate packs. Each process notices that at another time."""
@@ -310,7 +324,10 @@ class Cluster:
     @property
     def placement(self) -> Placement:
         """The placement according to the newest rings."""
-        return self.newest.placement()
+        rings = self.newest
+        if self._placed is None or self._placed[0] is not rings:
+            self._placed = rings, rings.placement()
+        return self._placed[1]
 
     @property
     def devices(self) -> list[int]:
@@ -362,9 +379,11 @@ class Cluster:
     def skew(self, machine: Machine, seconds: float) -> None:
         """Set a machine's clock off by this many seconds."""
         machine.clock.offset_ns = int(seconds * 1e9)
+        self.lead_s = max(self.lead_s, seconds)
 
     def let_pass(self, seconds: float) -> None:
         """Correct all clocks, and let time pass at once, as if nothing had happened in between."""
+        self.lead_s = max(self.lead_s - seconds, 0.0)
         for machine in self.machines:
             machine.clock.offset_ns = 0
             machine.clock.skipped_s += seconds

@@ -2,7 +2,7 @@
 
 Any number of machines may crash, pause or be cut off. The store may then refuse to work for a
 while, but it must not forget or lie. Faults that destroy data hit only one device per day, the
-*unlucky* one, and only its machine's clock may be an hour off. The next day may have another
+*unlucky* one, and only its machine's clock may be far off. The next day may have another
 unlucky device, because everything has healed by then.
 """
 
@@ -14,9 +14,9 @@ import trio
 
 from atoll.world import Random
 from storage.placement.rollback import CommitHistory
-from storage.simulation.cluster import HOUR_S, Cluster
+from storage.simulation.cluster import DAY_S, HOUR_S, Cluster
 from storage.simulation.deaths import Deaths
-from storage.simulation.faults import DATA
+from storage.simulation.faults import CLOCK_OFF, DATA
 from storage.simulation.index_disks import IndexDisks
 from storage.simulation.machine import DARK_S_MAX, DeviceCopy, Machine
 from storage.simulation.network import Host
@@ -29,7 +29,8 @@ REPAIR_PACES_S = (1.0, 5.0, 15.0)
 CUT_S_MAX = 8.0
 PAUSE_S_MAX = 12.0
 SKEW_S_MAX = 4.0
-HOUR_OFF_S_MAX = 10.0
+CLOCK_ERRORS_S = (HOUR_S, 3 * DAY_S, 40 * DAY_S, -HOUR_S, -3 * DAY_S)
+CLOCK_OFF_S_MAX = 30.0
 SET_BACK_LOOK_S = 1.0
 FREE_BYTES = (0, 5000, 60_000, 150_000, 400_000)
 DUSK = 0.2
@@ -270,17 +271,17 @@ class Disasters:
         self._cluster.format(machine, self._unlucky, is_filled=False)
 
     async def _turn_clocks(self) -> None:
-        """Let all clocks differ a little, and at times the unlucky machine's by an hour."""
+        """Let all clocks differ a little, and at times the unlucky machine's by far more."""
         if self._faults.happens("clocks are skewed", 1.0):
             for machine in self._cluster.machines:
                 self._cluster.skew(machine, (2 * self._random.random() - 1) * SKEW_S_MAX)
-        await self._sleep(8 * self._pace_s)
+        await self._sleep(2 * self._pace_s)
         is_survived = len(self._cluster.alive) >= 3
-        if is_survived and self._faults.happens("a clock is an hour off", 0.5):
+        if is_survived and self._faults.happens(CLOCK_OFF, 0.7):
             machine = self._cluster.machine_of(self._unlucky)
-            self._cluster.skew(machine, HOUR_S if self._random.random() < 0.5 else -HOUR_S)
+            self._cluster.skew(machine, CLOCK_ERRORS_S[self._random.randrange(len(CLOCK_ERRORS_S))])
             keeper = machine.processes.get(f"keeper-{machine.number}")
             if keeper is not None and self._random.random() < 0.5:
                 keeper.die()  # the next one starts with the wrong time, and sweeps at once
-            await self._sleep(HOUR_OFF_S_MAX)
+            await self._sleep(CLOCK_OFF_S_MAX)
             self._cluster.skew(machine, 0)

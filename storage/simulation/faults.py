@@ -22,6 +22,7 @@ from storage.device.index_home import LINK_SUFFIX
 from storage.device.journal import Change
 from storage.model.index import IndexFailedError, IndexFullError, IndexInDoubtError, Snapshot
 from storage.simulation.process import Process, ProcessDiedError
+from storage.simulation.seeded import current_scheduler
 
 DEVICE_KINDS = (
     "disk process dies at a step",
@@ -47,8 +48,13 @@ TRANSIENT_KINDS = (
     "a disk fills up",
 )
 """The faults that affect neither stored data, clocks nor rings."""
+CLOCK_OFF = "a clock is an hour or days off"
+DELETION_STALLS = "a task stalls between its check and its deletion"
+WRITER_STALLS = "a writer stalls between its payload and its record"
 KINDS = (
     *TRANSIENT_KINDS,
+    DELETION_STALLS,
+    WRITER_STALLS,
     "clocks are skewed",
     "bits rot",
     "a device is emptied",
@@ -56,11 +62,13 @@ KINDS = (
     "a device dies",
     "a node dies",
     "a dead device returns",
-    "a clock is an hour off",
+    CLOCK_OFF,
     "an operator changes the devices",
     "an operator cancels a change",
     "an operator removes a dead device",
 )
+SHARES = {"a device dies": 0.15, "a node dies": 0.15, "an operator changes the devices": 0.3}
+"""The share of runs that may have a fault, if it is not half: these make a run much longer."""
 TORN_APPEND = "an append to a pack is torn"
 FAILED_SYNC = "the sync of a pack fails"
 POWER_IN_MOVE = "power goes out during compaction or conversion"
@@ -143,7 +151,7 @@ class FaultInjector:
     def __init__(self, random: Random, devices: int, note: Callable[[str, str], None]) -> None:
         self._random = random
         self.note = note
-        self.kinds = {kind for kind in KINDS if random.random() < 0.5}
+        self.kinds = {kind for kind in KINDS if random.random() < SHARES.get(kind, 0.5)}
         special = PACK_KINDS | INDEX_KINDS | SLOW_KINDS | SITE_KINDS
         self.kinds |= {kind for kind, general in special.items() if general in self.kinds}
         self.counts = Counter(dict.fromkeys((*KINDS, *special), 0))
@@ -234,8 +242,12 @@ class FaultInjector:
 
     def check_commit(self, commit: Commit) -> None:
         """Run all checks of a commit."""
-        for check in self.commit_checks:
-            check(commit)
+        try:
+            for check in self.commit_checks:
+                check(commit)
+        except Exception as error:  # raised here, it could be lost with the dying disk process
+            self.note("violation", str(error))
+            current_scheduler().fail(error)
 
     def is_cached(self, path: Path) -> bool:
         """Tell whether the page cache has a file; it has none of a slow device."""

@@ -31,6 +31,7 @@ class Join(Activity):
 
     def __init__(self, run: RunContext) -> None:
         super().__init__(run)
+        run.cluster.need_jobs("roster", "mover")
         self._machine = run.cluster.create_machine(len(run.cluster.machines), range(0))
         self._first_day = day_of_procedures(run)
         self._joining = trio.Lock()

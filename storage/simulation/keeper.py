@@ -17,17 +17,24 @@ NOT_SIMULATED = {
     "certificate": "the simulated network has no TLS",
 }
 """The jobs that do not run, each with the reason."""
+OPTIONAL_JOBS = ("audit-ages", "importer", "inventory", "ledger", "messenger", "mover", "roster")
+"""Most runs give these no work. They run if an activity needs them, and in some other seeds."""
 BASIC_JOBS = ("rings", "commit-counts", "features")
 """These also run in the tests of single duties."""
 
 
 async def keep(
-    context: RoleContext, node: Node, only: Collection[str] | None, faults: FaultInjector
+    context: RoleContext,
+    node: Node,
+    only: Collection[str] | None,
+    omitted: Collection[str],
+    faults: FaultInjector,
 ) -> None:
     """Run a keeper's jobs, or only some duties, until the node's devices change or it stops."""
 
     async def run_job(name: str, job: Work) -> None:
-        if name not in NOT_SIMULATED and (only is None or name in (*only, *BASIC_JOBS)):
+        is_selected = only is None or name in (*only, *BASIC_JOBS)
+        if is_selected and name not in (*NOT_SIMULATED, *omitted):
             await job()
 
     options = KeeperOptions(

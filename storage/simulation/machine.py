@@ -119,6 +119,18 @@ class Worker:
         running = Running(self.process.world, DATA.root, self.machine.config, self.node)
         return await self.process.ask(lambda: work(running))
 
+    async def request(self, work: Callable[[Any], Awaitable[T]], voice: int = ENGINE) -> T:
+        """Like `call`, but as one request, for which ring changes and policy moves wait."""
+        node = self.node
+        if node is None or voice != ENGINE:  # the front doors register their requests
+            return await self.call(work, voice)
+
+        async def registered(store: object) -> T:
+            with node.epochs.request():
+                return await work(store)
+
+        return await self.call(registered)
+
     @property
     def trusts_clocks(self) -> bool:
         """Whether it considers all clocks correct.
@@ -177,6 +189,7 @@ class Machine:
             process notices the death, it still finds records in the index that it has open.
         is_dead: whether it has lost its power for good.
         front_address: where its workers serve HTTP to other clusters; empty for nowhere.
+        omitted_jobs: the jobs of its keeper that do not run.
         clock: the clock that all its processes read.
         disk: the disk that holds all its devices.
         indexes: the indexes of its devices.
@@ -199,6 +212,7 @@ class Machine:
         self.lost: dict[int, DeviceCopy] = {}
         self.lost_payload_opens = 0
         self.is_dead = False
+        self.omitted_jobs = set[str]()
         self.front_address = ""
         self.config = config
         self.clock = SimulatedClock()
@@ -344,7 +358,7 @@ class Machine:
     async def _keep(self, process: Process) -> None:
         context = self.context(process, 0)
         async with self.open_node(process, KEEPER_SLOT) as node:
-            await keep(context, node, DUTIES, self._faults)
+            await keep(context, node, DUTIES, self.omitted_jobs, self._faults)
 
     def _opener(self, process: Process) -> OpenIndex:
         def opener(folder: Path, /, *, map_size_bytes: int, writable: bool, create: bool) -> Index:

@@ -122,12 +122,12 @@ class Operators:
     async def wait(self) -> str:
         """Wait until no change of the rings is under way; return the reason if it takes too long.
 
-        If a clock was an hour ahead, that hour may have to pass first. Until then nobody may be
+        If a clock was far ahead, that time may have to pass first. Until then nobody may be
         able to judge the fragments that remain of that node's writes.
         """
         waiting = await self._rest()
-        if waiting and self._cluster.faults.counts["a clock is an hour off"]:
-            self._cluster.let_pass(HOUR_S)
+        if waiting and self._cluster.lead_s >= HOUR_S:
+            self._cluster.let_pass(self._cluster.lead_s)
             waiting = await self._rest()
         return waiting
 

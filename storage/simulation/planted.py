@@ -54,6 +54,7 @@ from storage.simulation.buckets.bugs import PURGE_BY_NAME, SLOW_DELETE_BUCKET
 from storage.simulation.cluster import Shape
 from storage.simulation.deaths import DEVICE_DIES
 from storage.simulation.faults import (
+    CLOCK_OFF,
     FAILED_SYNC,
     FULL_IN_MOVE,
     LOGS_LOST,
@@ -399,7 +400,7 @@ BUGS = {
         (
             delayed(Recorder, "store", before_s=3.0),
             CODED_WRITES,
-            suffering("a clock is an hour off"),
+            suffering(CLOCK_OFF),
         ),
         nodes=5,
         is_rare=True,

@@ -90,8 +90,7 @@ class Quiet:
         has_rotted = self._cluster.faults.counts["bits rot"] > 0
         if not has_rotted:  # the ledger does not know of damage until somebody finds it
             await self._check_ledger()  # early, while copies are still missing
-        was_off = self._cluster.faults.counts["a clock is an hour off"] > 0
-        self._cluster.let_pass(RECLAIM_AGE_S + HOUR_S * was_off)
+        self._cluster.let_pass(RECLAIM_AGE_S + self._cluster.lead_s)
         for _ in range(HEAL_S_MAX):
             await trio.sleep(1)
             waiting = [
@@ -134,9 +133,7 @@ class Quiet:
         shape = self._cluster.shape
         for away in (None, *(self._cluster.devices if shape.replicas > 1 else ())):
             await self._check_ledger(away)
-        self._cluster.let_pass(
-            HOUR_S + 2 * REQUEST_DEADLINE_S
-        )  # a clock may have been this far ahead
+        self._cluster.let_pass(HOUR_S + 2 * REQUEST_DEADLINE_S)
         await trio.sleep(HEAL_S)
         for activity in activities:
             await activity.check_leftovers()

@@ -52,7 +52,7 @@ class Reshards(Activity):
             await trio.sleep(self._random.random() * pause_s_max)
             workers = self._cluster.workers
             try:
-                outcome = await workers[self._random.randrange(len(workers))].call(self._replace)
+                outcome = await workers[self._random.randrange(len(workers))].request(self._replace)
             except _PASSING as error:
                 outcome = type(error).__name__
             self._run.outcomes[f"reshard {outcome}"] += 1

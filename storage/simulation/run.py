@@ -10,32 +10,36 @@ from dataclasses import dataclass, field, replace
 import trio
 from blake3 import blake3
 
+from atoll.branch import branches
 from atoll.world import Random
 from atoll.world.simulated import simulated_world
 from storage.model.errors import UnavailableError
 from storage.proxy.store import Store
-from storage.simulation.activity import Activity, RunContext
+from storage.simulation.activity import Activity, RunContext, draws
 from storage.simulation.buckets.activity import Buckets
 from storage.simulation.checker import VERSIONED, Checker, ViolationError
 from storage.simulation.cluster import Cluster, Shape, draw_shape
 from storage.simulation.deaths import Deaths
 from storage.simulation.disasters import Disasters
 from storage.simulation.doors.exchange import ACCOUNT
+from storage.simulation.durability import Durability
 from storage.simulation.faults import FaultInjector
-from storage.simulation.fragment_watch import FragmentWatch
 from storage.simulation.joins import Join
+from storage.simulation.keeper import OPTIONAL_JOBS
 from storage.simulation.key_rotations import KeyRotations
 from storage.simulation.master_keys import MasterKeys
 from storage.simulation.operators import Operators
 from storage.simulation.pack_faults import PackFaults
+from storage.simulation.policy_moves import PolicyMoves
 from storage.simulation.quiet import Quiet
 from storage.simulation.reshards import Reshards
-from storage.simulation.seeded import run_seeded
+from storage.simulation.seeded import current_scheduler, run_seeded
 from storage.simulation.sites.failover import Failover
 from storage.simulation.sites.imports import Imports
 from storage.simulation.sites.replication import BucketReplication
 from storage.simulation.sites.standby import Standby
 from storage.simulation.slowness import Slowness
+from storage.simulation.stalls import Stalls
 from storage.simulation.transitions import Transitions
 from storage.simulation.workload import Client, count_clients, draw_mixture
 from storage.simulation.wrong_rows import AuditWatch, WrongRows
@@ -51,10 +55,14 @@ INDEX_DISKS_EVERY = 7
 """One of so many seeds has its indexes on other disks."""
 STANDBY_EVERY = 11
 """One of so many seeds has a standby site; never with a rotation, which would revoke it."""
+MOVES_SHARE = 0.08
+"""The share of seeds in which containers move to other storage policies."""
+ALL_JOBS_SHARE = 0.1
+"""The share of seeds whose keepers also run the jobs that no activity needs."""
 RUN_S_MAX = 3600.0
 STEP_S_MAX = 30.0
 REPAIR_DAY_S = 40.0
-"""If devices may die, a day's operations are spread over this time, so that some meet repairs."""
+"""With deaths or policy moves, a day's operations are spread over this time, to meet them."""
 STANDBY_DAY_S = 10.0
 """The same with a standby, which reports its progress twice a second."""
 FRAMES = 8
@@ -62,7 +70,9 @@ FRAMES = 8
 
 
 ACTIVITIES: tuple[type[Activity], ...] = (
-    FragmentWatch,
+    Durability,
+    Stalls,
+    PolicyMoves,
     Slowness,
     KeyRotations,
     Standby,
@@ -96,6 +106,7 @@ class Report:
         events: the trace itself.
         operations: how many operations the plain clients made.
         activities: the names of its activities.
+        branches: how often it reached each `atoll.branch.Branch`.
     """
 
     seed: int
@@ -109,6 +120,7 @@ class Report:
     events: list[str] = field(default_factory=list)
     operations: int = 0
     activities: tuple[str, ...] = ()
+    branches: dict[str, int] = field(default_factory=dict)
 
 
 def simulate(seed: int, steps: int, nodes: int | None = None, day_s: float = math.inf) -> Report:
@@ -124,16 +136,21 @@ def simulate(seed: int, steps: int, nodes: int | None = None, day_s: float = mat
     shape = replace(draw_shape(random, nodes), has_tiers=seed % TIERS_EVERY == TIERS_EVERY - 1)
     shape = replace(shape, has_index_disks=seed % INDEX_DISKS_EVERY == 5)
     shape = replace(shape, is_paired=shape.is_paired or seed % STANDBY_EVERY == 8)
+    shape = replace(shape, has_moves=shape.has_moves or draws(seed, "moves", MOVES_SHARE))
     has_shards = shape.has_shards or seed % SHARDS_EVERY == SHARDS_EVERY - 1
     has_packs = shape.has_packs and seed % UPGRADES_EVERY != 1
     report = Report(seed, replace(shape, has_shards=has_shards, has_packs=has_packs))
     run = _Run(report, random, steps, day_s)
+    before = branches()
     try:
         run_seeded(seed, run.main)
     except BaseExceptionGroup as group:
         report.violation = explain(group)
     except trio.TooSlowError:
         report.violation = "somebody still waits, long after all faults ended"
+    except Exception as error:
+        report.violation = explain(error)
+    report.branches = {name: count - before.get(name, 0) for name, count in branches().items()}
     report.trace = blake3("\n".join(report.events).encode()).hexdigest()
     return report
 
@@ -171,15 +188,20 @@ class _Run:
         self._faults = FaultInjector(random, shape.devices_of_all, self._note)
         report.faults = self._faults.counts
         self._cluster = Cluster(shape, random, self._faults)
+        for machine in self._cluster.machines:
+            machine.omitted_jobs.update(OPTIONAL_JOBS)
+        if draws(report.seed, "all jobs", ALL_JOBS_SHARE):
+            self._cluster.need_jobs(*OPTIONAL_JOBS)
         self._faults.writer_step = PackFaults(self._cluster, random).step
         self._deaths = Deaths(self._cluster, random)
         self._disasters = Disasters(self._cluster, self._deaths, random)
         self._operators = Operators(self._cluster, random)
         mixture = draw_mixture(random, shape)
         clients = count_clients(mixture, steps)
-        is_slow = self._deaths.are_possible or shape.is_paired
+        is_long = self._deaths.are_possible or shape.has_moves
+        is_slow = is_long or shape.is_paired
         if is_slow:
-            spread_s = REPAIR_DAY_S if self._deaths.are_possible else STANDBY_DAY_S
+            spread_s = REPAIR_DAY_S if is_long else STANDBY_DAY_S
             mixture = replace(mixture, period_s=spread_s * DAYS * clients / steps)
         self._clients = [
             Client(number, self._cluster, self._checker, random, mixture, self._note)
@@ -210,6 +232,7 @@ class _Run:
         started = trio.current_time()
         with trio.fail_after(RUN_S_MAX + min(self._steps * STEP_S_MAX, 2 * DAYS * self._day_s)):
             async with trio.open_nursery() as nursery:
+                nursery.start_soon(current_scheduler().raise_failure)
                 nursery.start_soon(self._cluster.run)
                 await self._prepare()
                 for activity in self._activities:
@@ -278,8 +301,11 @@ class _Run:
         self._disasters.open_ways()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._deaths.lift_guards)
-            if waiting := await self._operators.wait():
-                raise ViolationError(waiting)
+            async with trio.open_nursery() as settling:
+                for activity in self._activities:
+                    settling.start_soon(activity.settle)
+                if waiting := await self._operators.wait():
+                    raise ViolationError(waiting)
             nursery.cancel_scope.cancel()
         await self._quiet.heal()
         if waiting := await self._operators.pull_out():

@@ -57,6 +57,8 @@ class Scheduler(trio.abc.Clock):
         self._stopped: dict[object, list[Any]] = {}
         self._alarms: list[tuple[float, int, Callable[[], object]]] = []
         self._alarms_set = 0
+        self._failure: Exception | None = None
+        self._failed = trio.Event()
 
     def start_clock(self) -> None:
         """Do nothing; there is nothing to start."""
@@ -81,6 +83,16 @@ class Scheduler(trio.abc.Clock):
     def resume(self, task_owner: object) -> None:
         """Continue the tasks of an owner, if they were stopped."""
         self._ready += self._stopped.pop(task_owner, ())
+
+    def fail(self, error: Exception) -> None:
+        """Have `raise_failure` raise an error; safe in a signal handler."""
+        self._failure = self._failure or error
+
+    async def raise_failure(self) -> None:
+        """Raise the first error given to `fail`, in a task whose errors nothing catches."""
+        await self._failed.wait()
+        if self._failure is not None:
+            raise self._failure
 
     @contextmanager
     def installed(self) -> Iterator[None]:
@@ -118,6 +130,8 @@ class Scheduler(trio.abc.Clock):
         alarms, deadlines, messages = self._alarms, runner.deadlines, runner.entry_queue
         try:
             while runner.tasks:
+                if self._failure is not None:
+                    self._failed.set()
                 if messages.queue or messages.idempotent_queue:
                     runner.io_manager.process_events((yield 0.0))
                 elif not self._ready:

@@ -54,7 +54,7 @@ class Transitions(Activity):
             await trio.sleep(self._random.random() * pause_s_max)
             workers = self._cluster.workers
             try:
-                outcome = await workers[self._random.randrange(len(workers))].call(self._move)
+                outcome = await workers[self._random.randrange(len(workers))].request(self._move)
             except _PASSING as error:
                 outcome = type(error).__name__
             self._run.outcomes[f"transition {outcome}"] += 1
@@ -86,7 +86,7 @@ class Transitions(Activity):
         Raises:
             ViolationError: a tier object is missing or left over.
         """
-        self._cluster.let_pass(PARTS_GRACE_S + HOUR_S)  # a clock may have been an hour ahead
+        self._cluster.let_pass(PARTS_GRACE_S + HOUR_S)
         difference: object = None
         for sweep in range(SWEEPS_MAX):
             if sweep == SWEEPS_MAX // 2:  # a row that was repaired meanwhile has a new grace period

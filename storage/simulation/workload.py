@@ -249,7 +249,7 @@ class Client:
         if self._cluster.faults.happens("client hangs up", 0.1):
             patience_s = self._random.random() * 0.1
         with trio.move_on_after(patience_s):
-            return await worker.call(work, voice)
+            return await worker.request(work, voice)
         raise OperationCutError("the client hung up")
 
     async def change(
@@ -268,7 +268,8 @@ class Client:
 
     async def _any_container(self, store: Store, name: str) -> ContainerRecord:
         """Return a container's record; with shards often an old one, as a slow request has it."""
-        if not (self._cluster.shape.has_shards and isinstance(store, Store)):
+        shape = self._cluster.shape  # a move waits until no request has an old record
+        if not (shape.has_shards and isinstance(store, Store)) or shape.has_moves:
             return await _container(store, name)
         if name not in self._containers or self._random.random() < FRESH_RECORDS:
             self._containers[name] = await _container(store, name)

@@ -186,7 +186,11 @@ BANS = (
             "storage/device/lmdb_index.py",
         ),
     ),
-    Ban("concurrent", "trio.to_thread.run_sync with a limiter", ("storage/csi/server.py",)),
+    Ban(
+        "concurrent",
+        "trio.to_thread.run_sync with a limiter",
+        ("storage/csi/server.py", "storage/simulation/sweep.py"),
+    ),
     Ban("pickle", "msgpack with a magic and a version"),
     Ban("marshal", "msgpack with a magic and a version"),
     Ban("shelve", "msgpack with a magic and a version"),

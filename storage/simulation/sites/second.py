@@ -14,6 +14,7 @@ from storage.simulation.deaths import Deaths
 from storage.simulation.disasters import Disasters
 from storage.simulation.faults import SITES_APART, TRANSIENT_KINDS, FaultInjector
 from storage.simulation.inspection import inspect_indexes
+from storage.simulation.keeper import OPTIONAL_JOBS
 
 ADDRESS = "other-site:80"
 """Where each cluster reaches the load balancer of the other."""
@@ -50,6 +51,10 @@ class WithSecondCluster(Activity):
         self._is_needed = trio.Event()
         self._running = trio.CancelScope()
         self._is_link_cut = False
+        for machine in self._second.machines:
+            machine.omitted_jobs.update(OPTIONAL_JOBS)
+        for cluster in (self._main, self._second):
+            cluster.need_jobs("importer", "messenger")
         for machine in (*self._main.machines, *self._second.machines):
             machine.front_address = ADDRESS
 

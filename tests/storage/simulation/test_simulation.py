@@ -21,7 +21,7 @@ from storage.model.timestamp import Timestamp
 from storage.placement.rings import write_rings
 from storage.placement.rings_file import Stage
 from storage.proxy.engine import Attributes, BytesBody
-from storage.simulation import cli
+from storage.simulation import cli, sweep
 from storage.simulation.checker import Checker, ViolationError, payload_bytes
 from storage.simulation.cluster import HOUR_S, SHAPES, Cluster
 from storage.simulation.doors.exchange import ACCOUNT
@@ -159,7 +159,7 @@ async def test_rings_may_wait_for_the_hour_that_a_clock_was_ahead(
         install(2, Stage.REST)
 
     for count in (0, 1):
-        faults.counts["a clock is an hour off"] = count
+        cluster.lead_s = count * HOUR_S
         install(1, Stage.EMPTYING)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(empty)
@@ -219,7 +219,7 @@ def test_a_planted_bug_is_found(bug: str) -> None:
     assert found
     assert "planted.py" not in found, "the patch itself fails: it was made for other code"
     if bug == "cleared-target":  # parity hides it from all other checks
-        assert "deletes the last copy of fragment" in found
+        assert "lacks fragment" in found
 
 
 @pytest.mark.slow
@@ -316,7 +316,7 @@ def test_the_checker_knows_its_bytes() -> None:
 
 
 def run_cli(*arguments: str) -> tuple[int, str]:
-    result = CliRunner().invoke(cli.simulate_command, arguments)
+    result = CliRunner().invoke(cli.simulate_command, ("--jobs", "1", *arguments))
     return result.exit_code, result.output
 
 
@@ -327,13 +327,13 @@ def test_the_command_tells_of_broken_promises(monkeypatch: pytest.MonkeyPatch) -
         report.operations = steps
         return report
 
-    monkeypatch.setattr(cli, "simulate", broken)
+    monkeypatch.setattr(sweep, "simulate", broken)
     monkeypatch.setenv("ATOLL_INTERPRETED", "1")
     code, text = run_cli("--seed", "4", "--seeds", "3", "--steps", "7", "--nodes", "3")
     assert code == cli.EXIT_VIOLATION
     assert "seed 5 of" in text
     assert "it was lost" in text
-    assert "ATOLL_INTERPRETED=1 atoll simulate --seed 5 --seeds 1 --nodes 3 --steps 7" in text
+    assert ": atoll simulate --seed 5 --seeds 1 --nodes 3 --steps 7" in text
     assert "3 runs, 21 operations" in text
     assert "client 0" not in text
     assert "client 0: put c/a: done" in run_cli("--seed", "5", "--seeds", "1", "--trace")[1]
