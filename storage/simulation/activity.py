@@ -16,7 +16,11 @@ from storage.simulation.faults import Commit
 
 def draws(seed: int, label: str, share: float) -> bool:
     """Return true for a share of all seeds. Changes to other code do not alter the answer."""
-    return int.from_bytes(blake3(f"{seed} {label}".encode()).digest(4)) < share * 2**32
+    return _fraction(seed, label) <= share
+
+
+def _fraction(seed: int, label: str) -> float:
+    return (1 + int.from_bytes(blake3(f"{seed} {label}".encode()).digest(4))) / 2**32
 
 
 @dataclass(frozen=True, slots=True)

@@ -50,11 +50,14 @@ from storage.proxy.registers.writes import Writes
 from storage.replicator.obsolete import ObsoleteRecords
 from storage.sharder.copier import ShardCopier
 from storage.simulation import repair_bugs
-from storage.simulation.buckets.bugs import PURGE_BY_NAME, SLOW_DELETE_BUCKET
+from storage.simulation.buckets.bugs import PURGE_BY_NAME, SLOW_DELETE_BUCKET, with_workloads
+from storage.simulation.buckets.successors import RecreatedAccounts
 from storage.simulation.cluster import Shape
 from storage.simulation.deaths import DEVICE_DIES
+from storage.simulation.deletion_bugs import HASTY_REAPER, OVERTAKEN_MOVER
 from storage.simulation.faults import (
     CLOCK_OFF,
+    DELETION_STALLS,
     FAILED_SYNC,
     FULL_IN_MOVE,
     LOGS_LOST,
@@ -79,6 +82,7 @@ from storage.simulation.scenarios import (
     LISTED_WRITES,
     LOST_LATE_ROWS,
     MANY_KEYS,
+    MOVING,
     OVERWRITES,
     PAIRED,
     POWER_CUTS,
@@ -88,6 +92,7 @@ from storage.simulation.scenarios import (
     SMALL,
     VERSIONS,
     WITH_SPARE,
+    WITHOUT_EXTRAS,
     WITHOUT_PACKS,
     delayed,
     shaped,
@@ -134,6 +139,8 @@ class Bug:
             PlantedError: it cannot be planted.
         """
         with ExitStack() as stack:
+            if self.scenario:
+                stack.enter_context(WITHOUT_EXTRAS.applied())
             for patch in self.patches + self.scenario:
                 stack.enter_context(patch.applied())
             yield
@@ -404,6 +411,17 @@ BUGS = {
         ),
         nodes=5,
         is_rare=True,
+    ),
+    "overtaken-mover": Bug(
+        "a keeper clears a container's former policy although the container has moved back",
+        OVERTAKEN_MOVER,
+        (MOVING, OVERWRITES, suffering()),
+        is_rare=True,
+    ),
+    "hasty-reaper": Bug(
+        "the reaper empties an account that has been created again",
+        HASTY_REAPER,
+        (ALONE, with_workloads(RecreatedAccounts), suffering(DELETION_STALLS, rate=0.5)),
     ),
     "stale-writer": Bug(
         "a shard takes rows from a writer with an outdated map",

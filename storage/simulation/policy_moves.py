@@ -24,7 +24,6 @@ from storage.proxy.store import Store
 from storage.simulation.activity import Activity, RunContext
 from storage.simulation.checker import VERSIONED, ViolationError
 from storage.simulation.doors.exchange import ACCOUNT
-from storage.simulation.faults import DELETION_STALLS
 from storage.simulation.machine import DATA_FOLDER, Worker
 from storage.simulation.process import OperationCutError
 from storage.simulation.stored import Stored
@@ -99,7 +98,7 @@ class PolicyMoves(Activity):
                 self._run.note("operator", f"moves {order.place} to policy {order.policy}")
 
     async def _start_rivals(self, nursery: trio.Nursery) -> None:
-        while DELETION_STALLS in self._cluster.faults.kinds:
+        while True:
             await trio.sleep(self._random.random() * RIVAL_PAUSE_S_MAX)
             nursery.start_soon(self._compete, self._any_worker())
 
@@ -110,7 +109,7 @@ class PolicyMoves(Activity):
         fence = Fence(world, node, node.folder.rings, ask_supervisor(world, DATA_FOLDER))
 
         async def wait(tell: Tell) -> None:
-            if self._cluster.faults.happens(DELETION_STALLS, RIVAL_STALL_RATE):
+            if self._random.random() < RIVAL_STALL_RATE:
                 await trio.sleep(self._random.random() * RIVAL_STALL_S_MAX)
             await fence.wait(tell)
 

@@ -11,6 +11,7 @@ from typing import Any
 
 import trio
 
+import storage.simulation.activity
 import storage.simulation.run
 from atoll.world import Random
 from storage.device.checkpoints import Checkpoints
@@ -77,6 +78,8 @@ def _workload(
     return Patch(storage.simulation.run, "draw_mixture", draw)
 
 
+WITHOUT_EXTRAS = Patch(storage.simulation.activity, "_fraction", lambda *_: 1.0)
+"""Leaves out all that only a share of the seeds draws, such as bucket workloads."""
 CHURN = _workload(
     ("put", "put", "get", "delete"), [str(key) for key in range(12)], (900, 3000, 20_000, 150_000)
 )
@@ -96,6 +99,7 @@ ALONE = shaped(Shape(1, 1, 1, 2))
 WITHOUT_PACKS = shaped(Shape(1, 1, 1, 2, has_packs=False))
 WITH_SPARE = shaped(Shape(1, 4, 3, 1))
 SHARDED = shaped(Shape(1, 4, 3, 2, has_shards=True))
+MOVING = shaped(Shape(1, 1, 1, 1, has_moves=True))
 PAIRED = shaped(Shape(1, 1, 1, 1, is_paired=True))
 REVIVALS = suffering(DEVICE_DIES, RETURNS)
 CHANGES = suffering("an operator changes the devices")

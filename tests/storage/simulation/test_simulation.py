@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 import os
 import random
 import subprocess
@@ -33,20 +34,23 @@ from storage.simulation.quiet import SETTLE_S, Quiet
 from storage.simulation.run import STANDBY_EVERY, Report, simulate
 from storage.simulation.scenarios import CHURN
 from storage.simulation.seeded import run_seeded
+from storage.simulation.slowness import Slowness
 
 STEPS = 100
-FIXED = range(7)
+FIXED = ((0, 1), (1, 1), (2, 1), (4, 1), (3, 3))
+"""Seeds, each with a number of nodes, because that decides what a run costs."""
 FRESH = 60
-REPEATED = (0, 3)
+REPEATED = ((1, 1), (3, 3))
+UNPREPARED_SEEDS_MAX = 300
 PLANTED_SEEDS_MAX = 40
 OPERATED = SHAPES[-1]
 ROW = Row(Timestamp(bytes(12)), False)
 
 
 @cache
-def report_of(seed: int) -> Report:
+def report_of(seed: int, nodes: int | None = None) -> Report:
     """Return what a run shows; several tests look at the same."""
-    return simulate(seed, STEPS)
+    return simulate(seed, STEPS, nodes)
 
 
 @cache
@@ -57,30 +61,31 @@ def report_without(name: str) -> Report:
         return simulate(bug.seed, STEPS, bug.nodes)
 
 
-def check(seed: int) -> None:
-    report = report_of(seed)
-    assert not report.violation, f"{report.violation}; {cli.how_to_repeat({'steps': STEPS}, seed)}"
+def check(seed: int, nodes: int | None = None) -> None:
+    report, options = report_of(seed, nodes), {"steps": STEPS, "nodes": nodes}
+    assert not report.violation, f"{report.violation}; {cli.how_to_repeat(options, seed)}"
     assert report.operations == STEPS
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", FIXED)
+@pytest.mark.parametrize(("seed", "nodes"), FIXED)
 @pytest.mark.smoke
-def test_every_promise_is_kept(seed: int) -> None:
-    check(seed)
+def test_every_promise_is_kept(seed: int, nodes: int) -> None:
+    check(seed, nodes)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", [17, 38])
-@pytest.mark.sample(seed=[17])
-def test_nodes_split_and_merge_shards_under_faults(seed: int) -> None:
-    before = branches()
-    report = simulate(seed, STEPS)
-    assert not report.violation, cli.how_to_repeat({"steps": STEPS}, seed)
-    assert report.shape.nodes > 1
-    assert report.faults.total()
-    for branch in ("shards: a shard was split", "shards: shards were merged"):
-        assert branches()[branch] > before[branch]
+@pytest.mark.parametrize("nodes", [1, 4])
+@pytest.mark.sample(nodes=[1])
+def test_shards_are_split_and_merged_under_faults(nodes: int) -> None:
+    missing = {"shards: a shard was split", "shards: shards were merged"}
+    for seed in range(2, 30, 3):
+        check(seed, nodes)
+        report = report_of(seed, nodes)
+        missing = {branch for branch in missing if not report.branches[branch]}
+        if not missing:
+            break
+    assert not missing
 
 
 @pytest.mark.long
@@ -106,7 +111,7 @@ def test_one_seed_one_run() -> None:
     """Also in another process, where strings have other hashes."""
     program = (
         "import sys; from storage.simulation.run import simulate\n"
-        f"print(*(simulate(seed, {STEPS}).trace for seed in {REPEATED}))"
+        f"print(*(simulate(seed, {STEPS}, nodes).trace for seed, nodes in {REPEATED}))"
     )
     done = subprocess.run(
         [sys.executable, "-c", program],
@@ -115,7 +120,7 @@ def test_one_seed_one_run() -> None:
         text=True,
         check=True,
     )
-    traces = [report_of(seed).trace for seed in REPEATED]
+    traces = [report_of(*run).trace for run in REPEATED]
     assert done.stdout.split() == traces
     assert len(set(traces)) == len(REPEATED)
 
@@ -280,6 +285,47 @@ def test_a_standby_follows_under_faults(seed: int) -> None:
 @pytest.mark.parametrize("bug", BUGS)
 def test_a_scenario_passes_without_its_bug(bug: str) -> None:
     assert not report_without(bug).violation
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("bug", ["overtaken-mover", "hasty-reaper", "trusted-clock"])
+def test_a_former_loss_of_data_is_found_without_its_scenario(bug: str) -> None:
+    seeds = range(UNPREPARED_SEEDS_MAX)
+    with replace(BUGS[bug], scenario=()).planted():
+        seed = next(seed for seed in seeds if simulate(seed, STEPS).violation)
+    check(seed)
+
+
+def test_a_run_that_spins_fails(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def spin(*_) -> None:
+        while True:
+            await trio.lowlevel.checkpoint()
+
+    monkeypatch.setattr(Slowness, "background", spin)
+    monkeypatch.setattr(sweep, "SPIN_S_MAX", 0.05)
+    assert "never wait" in sweep.Sweep(STEPS, 1, math.inf, None).run_seed(1).violation
+
+
+@pytest.mark.process
+def test_several_processes_go_on_after_a_failure() -> None:
+    options = [
+        "--plant",
+        "stale-counters",
+        "--seeds",
+        "3",
+        "--steps",
+        "20",
+        "--jobs",
+        "2",
+        "--json",
+    ]
+    done = subprocess.run(
+        [sys.executable, "-m", "atoll", "simulate", *options], capture_output=True, check=False
+    )
+    assert done.returncode == cli.EXIT_VIOLATION, done.stderr
+    summary = json.loads(done.stdout)
+    assert summary["seeds"] == 3
+    assert len(summary["violations"]) > 1
 
 
 def test_a_bug_is_taken_out_again() -> None:

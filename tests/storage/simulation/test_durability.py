@@ -1,0 +1,76 @@
+"""The invariant after every commit reports each kind of loss, although no client reads."""
+
+import random
+from collections import Counter
+
+import pytest
+import trio
+
+from storage.model.mutation import DropFragments, WithdrawObject
+from storage.model.row import STORAGE_CLASS
+from storage.model.tiers import tier_object_of
+from storage.model.trash import to_trash
+from storage.proxy.engine import Attributes, BytesBody
+from storage.simulation import machine
+from storage.simulation.activity import RunContext
+from storage.simulation.checker import Checker, ViolationError
+from storage.simulation.cluster import CODED, COLD_CLASS, REPLICATED, Cluster, Shape
+from storage.simulation.durability import Durability
+from storage.simulation.faults import FaultInjector
+from storage.simulation.seeded import current_scheduler, run_seeded
+from tests.distinct import distinct_bytes
+
+
+async def put(store, policy, system=()):
+    await store.create_container("a", "c", {}, policy)
+    container, attributes = await store.container("a", "c"), Attributes("", {}, dict(system))
+    await store.put_object(container, "o", attributes, BytesBody(distinct_bytes(5000)))
+    await trio.sleep(1)
+    return await store.object(container, "o"), store.hasher("a", "c", "o")
+
+
+async def trash_records(node):
+    record, name_hash = await put(node.store, REPLICATED)
+    withdrawal = WithdrawObject(REPLICATED, name_hash, record.write_id, record.changed)
+    for replica in node.replicas.values():
+        await replica.take([to_trash(withdrawal)], 1)
+
+
+async def drop_one_fragment(node):
+    record, name_hash = await put(node.store, CODED)
+    await node.replicas[0].take([DropFragments(CODED, name_hash, record.payload_id)], 1)
+
+
+async def delete_tier_object(node):
+    record, _ = await put(node.store, REPLICATED, {STORAGE_CLASS: COLD_CLASS})
+    target = tier_object_of(record)
+    await node.store.delete_object(await node.store.container("a", target.container), target.name)
+
+
+@pytest.mark.parametrize(
+    ("destroy", "loss"),
+    [
+        (trash_records, "its record"),
+        (drop_one_fragment, "fragment"),
+        (delete_tier_object, "its tier object"),
+    ],
+)
+def test_a_loss_is_reported(monkeypatch, destroy, loss):
+    monkeypatch.setattr(machine, "DUTIES", ())
+    rng = random.Random(0)
+    faults = FaultInjector(rng, 3, lambda *_: None)
+    cluster = Cluster(Shape(1, 3, 3, 1, coded=(2, 1), has_tiers=True), rng, faults)
+    run = RunContext(0, 0, cluster, rng, Checker(), (), faults.note, Counter(), False)
+    faults.commit_checks.append(Durability(run).check_commit)
+
+    async def main():
+        with trio.move_on_after(10):
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(current_scheduler().raise_failure)
+                nursery.start_soon(cluster.run)
+                await trio.sleep(2)
+                await destroy(cluster.workers[0].node)
+
+    with pytest.raises(ExceptionGroup) as raised:
+        run_seeded(0, main)
+    assert raised.group_contains(ViolationError, match=f"'a/c/o' lacks {loss}")
