@@ -24,6 +24,7 @@ from storage.model.object import (
     object_prefix,
 )
 from storage.model.object import TABLE as OBJECTS
+from storage.model.reserved import bucket_of_hidden, is_hidden_of
 from storage.model.tiers import tier_object_of
 from storage.proxy.agreement.quorum import majority
 from storage.simulation.activity import Activity, RunContext
@@ -107,9 +108,18 @@ class Durability(Activity):
         versions = before.versions(name_hash, self._policies[name_hash])
         return not self._find_loss(before, name_hash, record, versions)
 
-    def _report(self, commit: Commit, record: ObjectRecord, loss: str) -> None:
+    def _has_container(self, record: ObjectRecord) -> bool:
+        """Return false for what a deleted container or bucket has left; it goes in any order."""
+        if name := bucket_of_hidden(record.container):
+            bucket = self._stored.container(record.account, name)
+            if bucket is None or not is_hidden_of(record.container, bucket):
+                return False
+            return bucket.created < record.created  # older buckets share their hidden containers
         container = self._stored.container(record.account, record.container)
-        if container is not None and container.id == record.container_id:
+        return container is not None and container.id == record.container_id
+
+    def _report(self, commit: Commit, record: ObjectRecord, loss: str) -> None:
+        if self._has_container(record):
             name = f"{record.account}/{record.container}/{record.name[:80]}"
             raise ViolationError(
                 f"after a commit of device {commit.device}, the acknowledged write "
