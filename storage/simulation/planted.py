@@ -122,6 +122,7 @@ class Bug:
         nodes: the number of nodes with which it shows soonest.
         seed: a seed that found the bug when this was last checked.
         is_rare: whether finding it may take seconds of CPU time.
+        has_extras: whether its scenario keeps what `WITHOUT_EXTRAS` leaves out.
     """
 
     what: str
@@ -130,6 +131,7 @@ class Bug:
     nodes: int = 1
     seed: int = 0
     is_rare: bool = False
+    has_extras: bool = False
 
     @contextmanager
     def planted(self) -> Iterator[None]:
@@ -139,9 +141,8 @@ class Bug:
             PlantedError: it cannot be planted.
         """
         with ExitStack() as stack:
-            if self.scenario:
-                stack.enter_context(WITHOUT_EXTRAS.applied())
-            for patch in self.patches + self.scenario:
+            plain = WITHOUT_EXTRAS if self.scenario and not self.has_extras else ()
+            for patch in plain + self.patches + self.scenario:
                 stack.enter_context(patch.applied())
             yield
 
@@ -481,6 +482,7 @@ BUGS = {
         site_bugs.WITHOUT_MARKS,
         (ALONE,),
         seed=14,
+        has_extras=True,
         is_rare=True,
     ),
     "discarded-writes": Bug(
@@ -488,6 +490,7 @@ BUGS = {
         site_bugs.WITHOUT_RECOVERY,
         (ALONE,),
         seed=69,
+        has_extras=True,
         is_rare=True,
     ),
     "overwriting-import": Bug(
@@ -495,6 +498,7 @@ BUGS = {
         site_bugs.WITHOUT_LOCAL_CHANGES,
         (ALONE,),
         seed=1,
+        has_extras=True,
         is_rare=True,
     ),
     "unsent-multipart": Bug(
@@ -502,6 +506,7 @@ BUGS = {
         site_bugs.WITHOUT_MULTIPART,
         (ALONE,),
         seed=12,
+        has_extras=True,
         is_rare=True,
     ),
     "uncounted-keys": Bug(
@@ -509,6 +514,7 @@ BUGS = {
         (Patch(Census, "outdated", lambda *_: 0),),
         (ALONE,),
         seed=4,
+        has_extras=True,
         is_rare=True,
     ),
     "purged-successor": Bug(

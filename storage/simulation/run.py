@@ -155,6 +155,11 @@ def simulate(seed: int, steps: int, nodes: int | None = None, day_s: float = mat
     return report
 
 
+def draw_activities(run: RunContext) -> list[type[Activity]]:
+    """Return the activities of a run."""
+    return [kind for kind in ACTIVITIES if kind.is_wanted(run)]
+
+
 def explain(raised: BaseException) -> str:
     """Return a description of an error; an unexpected error counts as a broken promise, too.
 
@@ -220,7 +225,7 @@ class _Run:
             report.outcomes,
             is_slow,
         )
-        self._activities = [kind(context) for kind in ACTIVITIES if kind.is_wanted(context)]
+        self._activities = [kind(context) for kind in draw_activities(context)]
         self._faults.commit_checks += [activity.check_commit for activity in self._activities]
         report.activities = tuple(type(activity).__name__ for activity in self._activities)
 

@@ -78,8 +78,15 @@ def _workload(
     return Patch(storage.simulation.run, "draw_mixture", draw)
 
 
-WITHOUT_EXTRAS = Patch(storage.simulation.activity, "_fraction", lambda *_: 1.0)
-"""Leaves out all that only a share of the seeds draws, such as bucket workloads."""
+def _without_procedures(real: Real, run: Any) -> Any:
+    return [kind for kind in real(run) if not getattr(kind, "seed_classes", ())]
+
+
+WITHOUT_EXTRAS = (
+    Patch(storage.simulation.activity, "_fraction", lambda *_: 1.0),
+    Patch(storage.simulation.run, "draw_activities", _without_procedures),
+)
+"""Leaves out the bucket workloads, moves and procedures that only some seeds have."""
 CHURN = _workload(
     ("put", "put", "get", "delete"), [str(key) for key in range(12)], (900, 3000, 20_000, 150_000)
 )

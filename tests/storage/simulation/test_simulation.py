@@ -37,10 +37,10 @@ from storage.simulation.seeded import run_seeded
 from storage.simulation.slowness import Slowness
 
 STEPS = 100
-FIXED = ((0, 1), (1, 1), (2, 1), (4, 1), (3, 3))
+FIXED = ((0, 1), (2, 1), (4, 1), (13, 1), (6, 3))
 """Seeds, each with a number of nodes, because that decides what a run costs."""
 FRESH = 60
-REPEATED = ((1, 1), (3, 3))
+REPEATED = ((2, 1), (6, 3))
 UNPREPARED_SEEDS_MAX = 300
 PLANTED_SEEDS_MAX = 40
 OPERATED = SHAPES[-1]
