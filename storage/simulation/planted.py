@@ -379,7 +379,7 @@ BUGS = {
         "a device that was marked out brings deleted objects back",
         (Patch(ObsoleteRecords, "_is_old", repair_bugs.deem_young),),
         (WITH_SPARE, DELETIONS, REVIVALS),
-        seed=7,
+        is_rare=True,
     ),
     "forgotten-weight": Bug(
         "a device that is taken back does not get its weight again",

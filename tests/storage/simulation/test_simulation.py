@@ -37,10 +37,10 @@ from storage.simulation.seeded import run_seeded
 from storage.simulation.slowness import Slowness
 
 STEPS = 100
-FIXED = ((0, 1), (2, 1), (4, 1), (13, 1), (6, 3))
-"""Seeds, each with a number of nodes, because that decides what a run costs."""
+FIXED = ((0, 1), (2, 1), (9, 1), (18, 3))
+"""Seeds that draw few activities, each with a number of nodes. Both decide what a run costs."""
 FRESH = 60
-REPEATED = ((2, 1), (6, 3))
+REPEATED = ((2, 1), (18, 3))
 UNPREPARED_SEEDS_MAX = 300
 PLANTED_SEEDS_MAX = 40
 OPERATED = SHAPES[-1]
@@ -265,7 +265,8 @@ def test_the_run_that_finds_a_bug_of_packs_passes_without_it(bug: str) -> None:
     assert report.faults.total()
 
 
-@pytest.mark.long
+@pytest.mark.slow
+@pytest.mark.sample(bug=["trusted-log"])
 @pytest.mark.parametrize("bug", ["early-checkpoint", "trusted-log"])
 def test_the_run_that_finds_a_bug_of_the_standby_passes_without_it(bug: str) -> None:
     report = report_without(bug)
@@ -273,15 +274,15 @@ def test_the_run_that_finds_a_bug_of_the_standby_passes_without_it(bug: str) -> 
     assert report.faults.total()
 
 
-@pytest.mark.slow
-@pytest.mark.sample(seed=[19])
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(8, 10 * STANDBY_EVERY, STANDBY_EVERY))
 def test_a_standby_follows_under_faults(seed: int) -> None:
     check(seed)
     assert report_of(seed).shape.is_paired
 
 
-@pytest.mark.long
+@pytest.mark.slow
+@pytest.mark.sample(bug=["overtaken-mover"])
 @pytest.mark.parametrize("bug", BUGS)
 def test_a_scenario_passes_without_its_bug(bug: str) -> None:
     assert not report_without(bug).violation
