@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Awaitable, Callable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from functools import partial
 
 import trio
@@ -18,7 +18,7 @@ from atoll.node_tls import keep_renewed
 from atoll.roles import RoleContext
 from atoll.status import MEASURES
 from atoll.ticking import rest
-from atoll.together import cancel_when, together
+from atoll.together import cancel_when
 from atoll.world.direct import DirectDisk
 from storage.administration.settings import follow_settings
 from storage.auditor.dates import AuditAges
@@ -26,10 +26,9 @@ from storage.auditor.duty import AuditDuty
 from storage.auditor.listing_audit import audit_listings
 from storage.auditor.row_check import WrongRow
 from storage.data_folder import StorageFolder
-from storage.device.probe import Probe, fail_deadly, probe
+from storage.device.probe import fail_deadly
 from storage.duties.budget import Budget
 from storage.duties.duty import Duties
-from storage.duties.failures import WHOLE_DUTY, isolate, set_round_interval
 from storage.duties.leader import is_leader
 from storage.fleet.agreement import Fingerprints
 from storage.fleet.container_mover import ContainerMover
@@ -60,6 +59,8 @@ from storage.processes.keeper_metrics import (
     report_repair,
     report_stock,
 )
+from storage.processes.keeper_options import KeeperOptions
+from storage.processes.keeper_rounds import Rounds, Work
 from storage.proxy.multipart.multipart import Multipart, MultipartSettings
 from storage.proxy.payloads.fanout import FAILURES
 from storage.reaper.due import settle_due
@@ -95,35 +96,7 @@ REPORT_REST_S = 2.0
 SYNCHRONIZE_INTERVAL_S = 5.0
 MOVE_INTERVAL_S = 1.0
 REMEMBER_INTERVAL_S = 5.0
-ROUND_GRACE_S = 5.0
-"""How long a round may continue with outdated rings."""
-Work = Callable[[], Awaitable[None]]
 log = get_logger()
-
-
-async def _run_job(_name: str, job: Work) -> None:
-    await job()
-
-
-@dataclass(frozen=True, slots=True)
-class KeeperOptions:
-    """What differs between a real keeper and a simulated one.
-
-    Attributes:
-        probe: see `storage.device.probe`; the real one starts a process.
-        host_name: the node's name in the roster; by default the system's.
-        run_job: runs a job, given its name.
-        is_strict: whether an unexpected error of a job ends the keeper.
-        on_wrong_row: is called before the audit repairs a listing row.
-    """
-
-    probe: Probe = probe
-    host_name: str = ""
-    run_job: Callable[[str, Work], Awaitable[None]] = _run_job
-    is_strict: bool = False
-    reap_interval_s: float = 10.0
-    sweep_interval_s: float = 10.0
-    on_wrong_row: Callable[[WrongRow], None] = lambda _: None
 
 
 async def main(context: RoleContext) -> None:
@@ -198,7 +171,8 @@ class Keeper:
             self._settings.keeper_bytes_per_s(len(node.devices)),
             self._settings.keeper_operations_per_s_max,
         )
-        self._unpaid = 0
+        self._rounds = Rounds(node, self._budget)
+        self._every = self._rounds.repeat
         self.duties = Duties(
             context.world,
             StorageFolder(context.data).paused,
@@ -604,42 +578,4 @@ class Keeper:
             if action in ("payloads_mended", "fragments_made") and self._audit is not None:
                 self._audit.suspect_damage()
             if not action.endswith("_bytes"):
-                self._unpaid += count
-
-    async def _every(
-        self, interval_s: float, once: Callable[[], Awaitable[None]], *, is_long: bool = False
-    ) -> None:
-        """Run a reconciler for ever, also after a round has failed.
-
-        Args:
-            interval_s: the pause between two rounds.
-            once: runs one round.
-            is_long: the round itself registers its requests with the epochs. Otherwise it is one
-                request, which new rings interrupt, so the next round must be able to continue it.
-        """
-
-        async def attempt() -> None:
-            with isolate(WHOLE_DUTY):  # an interrupted round neither fails nor succeeds
-                await once()
-
-        set_round_interval(interval_s)
-        while True:
-            await (attempt() if is_long else self._run_as_request(attempt))
-            unpaid, self._unpaid = self._unpaid, 0
-            await self._budget.spend(0, unpaid)
-            await rest(interval_s)
-
-    async def _run_as_request(self, once: Work) -> None:
-        """Run a round; cancel it soon after the rings change, because their next step waits."""
-        changed = self._node.follower.changed
-
-        async def interrupt(scope: trio.CancelScope) -> None:
-            await changed.wait()
-            await trio.sleep(ROUND_GRACE_S)
-            scope.cancel()
-
-        with self._node.epochs.request():
-            async with together() as nursery:
-                nursery.start_soon(interrupt, nursery.cancel_scope)
-                await once()
-                nursery.cancel_scope.cancel()
+                self._rounds.unpaid += count

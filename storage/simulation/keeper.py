@@ -9,7 +9,9 @@ import trio
 
 from atoll.roles import RoleContext
 from storage.node.node import Node
-from storage.processes.keeper import KeeperOptions, Work, run_keeper
+from storage.processes.keeper import run_keeper
+from storage.processes.keeper_options import KeeperOptions
+from storage.processes.keeper_rounds import Work
 from storage.simulation.faults import FaultInjector
 
 NOT_SIMULATED = {

@@ -1,0 +1,35 @@
+"""What the simulation may change about a keeper."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+
+from storage.auditor.row_check import WrongRow
+from storage.device.probe import Probe, probe
+from storage.processes.keeper_rounds import Work
+
+
+async def _run_job(_name: str, job: Work) -> None:
+    await job()
+
+
+@dataclass(frozen=True, slots=True)
+class KeeperOptions:
+    """What differs between a real keeper and a simulated one.
+
+    Attributes:
+        probe: see `storage.device.probe`; the real one starts a process.
+        host_name: the node's name in the roster; by default the system's.
+        run_job: runs a job, given its name.
+        is_strict: whether an unexpected error of a job ends the keeper.
+        on_wrong_row: is called before the audit repairs a listing row.
+    """
+
+    probe: Probe = probe
+    host_name: str = ""
+    run_job: Callable[[str, Work], Awaitable[None]] = _run_job
+    is_strict: bool = False
+    reap_interval_s: float = 10.0
+    sweep_interval_s: float = 10.0
+    on_wrong_row: Callable[[WrongRow], None] = lambda _: None
