@@ -5,7 +5,9 @@ modules if `tools/compile.py` has left them beside the sources, as it does for `
 """
 
 import os
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from typing import Any
 
 from setuptools import setup
@@ -13,19 +15,23 @@ from setuptools.command.build_ext import build_ext
 
 
 class BuildInParallel(build_ext):
-    """Uses every core; setuptools would compile the files of one extension one after another."""
+    """Compiles the files of one extension at once; setuptools would take one after another."""
 
     def build_extensions(self) -> None:
         """Build all."""
-        compile_some = self.compiler.compile
-
-        def compile_all(sources: list[str], **options: Any) -> list[str]:
-            with ThreadPoolExecutor(os.cpu_count()) as pool:
-                compiled = pool.map(lambda source: compile_some([source], **options), sources)
-                return [name for names in compiled for name in names]
-
-        self.compiler.compile = compile_all
+        self._compile_files = self.compiler.compile
+        self.compiler.compile = self._compile_in_parallel
         super().build_extensions()
 
+    def job(self, source: str, **options: Any) -> Callable[[], list[str]]:
+        """Return a function that compiles one file in any thread, and returns its object files."""
+        return partial(self._compile_files, [source], **options)
 
-setup(cffi_modules=["native/build.py:ffibuilder"], cmdclass={"build_ext": BuildInParallel})
+    def _compile_in_parallel(self, sources: list[str], **options: Any) -> list[str]:
+        jobs = [self.job(source, **options) for source in sources]
+        with ThreadPoolExecutor(os.cpu_count()) as pool:
+            return [name for names in pool.map(lambda job: job(), jobs) for name in names]
+
+
+if __name__ == "__main__":  # tools/compile.py imports this file
+    setup(cffi_modules=["native/build.py:ffibuilder"], cmdclass={"build_ext": BuildInParallel})

@@ -2,25 +2,31 @@
 
 import argparse
 import os
+import shutil
+import subprocess
 import sys
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
 from mypyc.build import mypycify
 from setuptools import Distribution
-from setuptools.command.build_ext import build_ext
 
 sys.path.insert(0, str(Path(__file__).parents[1]))
 
 from atoll.compiled import MODULES, ROOT, STAMP, UNOPTIMIZED, is_current, source_of, stamp
+from setup import BuildInParallel
 
 OPTIMIZATION = "1"
 """Takes a third of the time of "3" and makes no slower a program; measured on GETs of 4 KiB."""
 
 UNOPTIMIZED_FLAGS = ["-O0", "-w", "-pipe"]
-"""For `make test-full`: the same C code compiles in half the time."""
+"""For `make test-full` without tcc: the same C code compiles in half the time."""
+
+TCC_PYTHON_LIMIT = (3, 13)
+"""From this version on, Python's headers need atomic operations that tcc lacks."""
 
 CHECKS = ["--follow-imports=silent", "--ignore-missing-imports"]
 """The environment in which the image is built lacks what only other modules need."""
@@ -43,37 +49,41 @@ PRELUDES = (
 """Nearly 400 generated files begin with one of these, so each is precompiled. The first is 2 MB."""
 
 
-class BuildOnEveryCore(build_ext):
-    """Compiles the files of one extension, of which there are hundreds, on every core."""
+def prelude_of(source: str) -> str:
+    """Return the one of `PRELUDES` with which a file begins, or ""."""
+    return next(filter(Path(source).read_text().startswith, PRELUDES), "")
 
-    def build_extensions(self) -> None:
-        """Build all."""
-        compile_some = self.compiler.compile
-        headers: dict[str, Path] = {}
 
-        def header_for(source: str, options: dict[str, Any]) -> Path:
-            text = Path(source).read_text()
-            prelude = next((one for one in PRELUDES if text.startswith(one)), "")
-            if prelude not in headers:
-                header = headers[prelude] = Path(self.build_temp, f"prelude{len(headers)}.h")
-                as_source = header.with_suffix(".c")  # setuptools refuses to compile a header
-                for path in (header, as_source):
-                    path.write_text(COLD + prelude)
-                (made,) = compile_some([str(as_source)], extra_preargs=["-xc-header"], **options)
-                Path(made).rename(f"{header}.gch")
-            return headers[prelude]
+class BuildWithPreludes(BuildInParallel):
+    """Compiles each prelude once."""
 
-        def compile_all(sources: list[str], **options: Any) -> list[str]:
-            def compile_one(source: str, header: Path) -> list[str]:
-                return compile_some([source], extra_preargs=["-include", str(header)], **options)
+    def job(self, source: str, **options: Any) -> Callable[[], list[str]]:
+        """Precompile the file's prelude, unless that is done."""
+        prelude = prelude_of(source)
+        header = Path(self.build_temp, f"prelude{('', *PRELUDES).index(prelude)}.h")
+        if not header.exists():
+            as_source = header.with_suffix(".c")  # setuptools refuses to compile a header
+            for path in (header, as_source):
+                path.write_text(COLD + prelude)
+            (made,) = super().job(str(as_source), extra_preargs=["-xc-header"], **options)()
+            Path(made).rename(f"{header}.gch")
+        return super().job(source, extra_preargs=["-include", str(header)], **options)
 
-            included = [header_for(source, options) for source in sources]
-            with ThreadPoolExecutor(os.cpu_count()) as pool:
-                compiled = pool.map(compile_one, sources, included)
-                return [name for names in compiled for name in names]
 
-        self.compiler.compile = compile_all
-        super().build_extensions()
+class BuildWithTcc(BuildInParallel):
+    """Gives the generated files to the Tiny C Compiler, which is ten times as fast as `gcc -O0`."""
+
+    def job(self, source: str, **options: Any) -> Callable[[], list[str]]:
+        """Leave mypyc's run-time library to the usual compiler."""
+        if not prelude_of(source):
+            return super().job(source, **options)
+        return partial(self._compile, source, [*options["include_dirs"], *self.include_dirs])
+
+    def _compile(self, source: str, folders: list[str]) -> list[str]:
+        includes = (f"-I{folder}" for folder in folders)
+        command = ["tcc", "-w", "-DNDEBUG", *includes, "-c", source, "-o", f"{source}.o"]
+        subprocess.run(command, check=True)
+        return [f"{source}.o"]
 
 
 def main() -> None:
@@ -83,7 +93,8 @@ def main() -> None:
     is_optimized = not parser.parse_args().unoptimized
     if is_current() and not (is_optimized and STAMP.read_text().endswith(UNOPTIMIZED)):
         return
-    flags = FLAGS if is_optimized else FLAGS + UNOPTIMIZED_FLAGS
+    uses_tcc = not is_optimized and shutil.which("tcc") and sys.version_info < TCC_PYTHON_LIMIT
+    flags = FLAGS if is_optimized or uses_tcc else FLAGS + UNOPTIMIZED_FLAGS
     made_from = stamp() if is_optimized else stamp() + UNOPTIMIZED
     STAMP.unlink(missing_ok=True)
     os.chdir(ROOT)
@@ -99,7 +110,9 @@ def main() -> None:
         for extension in extensions:  # mypycify hands all of them the same list
             extension.include_dirs = [*extension.include_dirs, f"{folder}/atoll"]  # its headers
             extension.extra_compile_args = [*extension.extra_compile_args, *flags]
-        command = BuildOnEveryCore(Distribution({"ext_modules": extensions}))
+            extension.extra_link_args = ["-Wl,-z,noexecstack"]  # tcc's objects do not say so
+        build = BuildWithTcc if uses_tcc else BuildWithPreludes
+        command = build(Distribution({"ext_modules": extensions}))
         command.inplace = 1
         command.force = 1  # build/ may hold the same code at the other level of optimization
         command.build_temp = folder
