@@ -5,11 +5,11 @@ tools/check.py compute net      these packages, or folders such as storage/s3
 tools/check.py all              every package
 """
 
+import ast
 import os
-import re
 import subprocess
 import sys
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from pathlib import Path, PurePath
 
 ROOT = Path(__file__).parents[1]
@@ -46,14 +46,26 @@ def mirror_of(path: str) -> list[str]:
     return [tests] if (ROOT / tests).exists() else []
 
 
-def importers_of(paths: Iterable[str]) -> list[str]:
-    """Return the test files that import one of these modules by its name."""
-    modules = [path.removesuffix(".py").replace("/", ".") for path in paths if path.endswith(".py")]
-    if not modules:
-        return []
-    statement = re.compile(rf"^(from|import) ({'|'.join(map(re.escape, modules))})\s", re.MULTILINE)
-    files = (ROOT / "tests").rglob("test_*.py")
-    return [str(file.relative_to(ROOT)) for file in files if statement.search(file.read_text())]
+def imported_names(source: str) -> Iterator[str]:
+    """Yield the dotted names that a file imports; each may be a module."""
+    for node in ast.walk(ast.parse(source)):
+        if isinstance(node, ast.Import):
+            yield from (alias.name for alias in node.names)
+        elif isinstance(node, ast.ImportFrom) and node.module:
+            yield node.module
+            yield from (f"{node.module}.{alias.name}" for alias in node.names)
+
+
+def importers_of(paths: Iterable[str]) -> Iterator[str]:
+    """Yield the test files that import one of these modules."""
+    stems = [path[:-3].removesuffix("/__init__") for path in paths if path.endswith(".py")]
+    modules = {stem.replace("/", ".") for stem in stems}
+    halves = [module.rpartition(".")[::2] for module in modules]
+    for file in (ROOT / "tests").rglob("test_*.py"):
+        text = file.read_text(encoding="utf-8")
+        is_worth_parsing = any(package in text and name in text for package, name in halves)
+        if is_worth_parsing and not modules.isdisjoint(imported_names(text)):
+            yield str(file.relative_to(ROOT))
 
 
 def select(paths: list[str]) -> list[str]:

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.project.source_tree import LAYERS, ROOT
-from tools.check import select
+from tools.check import importers_of, select
 
 
 @pytest.mark.parametrize(
@@ -24,6 +24,12 @@ def test_the_folders_of_what_changed_are_selected(changed, tests):
 
 def test_files_that_import_a_changed_module_are_selected():
     assert "tests/storage/container/test_rows.py" in select(["storage/device/memory_index.py"])
+
+
+def test_a_module_that_is_imported_from_its_package_counts():
+    importer = "tests/project/test_tiers.py"
+    assert importer in importers_of(["tests/cost_record.py"])
+    assert importer not in importers_of(["tests/cost.py"])
 
 
 @pytest.mark.parametrize("layer", LAYERS)
