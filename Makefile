@@ -84,6 +84,7 @@ run-test: .venv-clients/aws/pins.txt
 # The tests do not wait for the compiler here; those that start a cloud do (tests/schedule.py).
 test-full: .venv/installed-test
 	@$(if $(ARGS),true,false) || [ "$$(id -u)" = 0 ] || { echo "make test-full needs root" >&2; exit 2; }
+	@[ "$$(id -u)" != 0 ] || tools/programs.sh tcc
 	@$(MAKE) --no-print-directory --jobs=2 .venv/compiled-for-tests run-test-full
 
 run-test-full: .venv-clients/installed build/tiny.qcow2
@@ -133,7 +134,10 @@ site: .venv/installed-check
 	rm -rf build/site
 	@tools/site.sh
 
-bench: .venv/installed-test .venv/compiled .venv-clients/installed build/tiny.qcow2
+# A comparison with a release compiles nothing by itself: two builds would take twenty minutes.
+BENCH_INPUTS := .venv/compiled .venv-clients/installed build/tiny.qcow2
+bench: .venv/installed-test $(if $(findstring --against,$(ARGS)),,$(BENCH_INPUTS))
+	@tools/programs.sh wrk fio qemu-nbd=qemu-utils
 	@tools/long/soak.sh
 	$(BIN)/python -m benchmarks $(ARGS)
 
