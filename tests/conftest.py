@@ -7,6 +7,7 @@ import numpy  # noqa: F401 - once it is loaded, rings are built without starting
 import pytest
 
 import atoll.log
+from tests.cloud import shared_forks
 from tests.cloud.told_secrets import told_secrets
 from tests.sandbox.sandbox import note_report, run_in_sandbox
 from tests.tiers import needs
@@ -14,6 +15,7 @@ from tests.tiers import needs
 
 def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> bool | None:
     """Run tests that make networks in a machine of their own."""
+    shared_forks.forks_commands = not item.get_closest_marker("long")
     return run_in_sandbox(item, nextitem) or None
 
 

@@ -24,7 +24,7 @@ NOT_RUN = "not run"
 _outcomes = pytest.StashKey[dict[tuple[str, str, str], str]]()
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 @needs("process")
 def shared_cloud(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningCloud]:
     """A running cloud that all tests of clients share; nothing may surprise it."""

@@ -22,7 +22,7 @@ def cloud(tmp_path: Path) -> Iterator[RunningCloud]:
     assert cloud.surprises() == []
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 @needs("process")
 def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningCloud]:
     """A running cloud of two workers for tests that only ask it, each for its own containers."""

@@ -21,7 +21,15 @@ from atoll.supervisor.answer import ask
 from atoll.supervisor.lock import holder
 from atoll.world import real_world
 from storage.data_folder import StorageFolder
-from tests.cloud.shared_forks import BUILD, IS_MEASURED, WITH_FORKS, forks
+from tests.cloud.shared_forks import (
+    BUILD,
+    IS_MEASURED,
+    WITH_FORKS,
+    ForkedCommand,
+    can_fork,
+    forks,
+    run_forked,
+)
 from tests.cloud.told_secrets import secrets_in, told_secrets
 from tests.schedule import wait_for_compiler
 
@@ -90,8 +98,8 @@ class RunningCloud:
         port: of the running cloud.
         program: the `atoll` command; by default that of these sources.
         prefix: a command that runs what follows it somewhere else, such as in a network of its own.
-        is_forked: whether its roles fork from a process that all tests share, which saves most of
-            the start. With a prefix, another program or roles of the test's own they do not.
+        is_forked: whether its roles and commands fork from a process that all tests share, which
+            saves most of their start. With a prefix, another program or its own roles they do not.
         starts: how often it was started.
         screen: what `atoll up` printed, all of it once it has ended.
         expected_errors: what the names of exceptions may begin with that it logs.
@@ -111,23 +119,31 @@ class RunningCloud:
         self.expected_errors: tuple[str, ...] = ("storage.model.errors.",)
         self._keys: set[str] = set()
         self._errors = data.with_name(data.name + ".stderr")
-        self._process: subprocess.Popen[str] | None = None
+        self._process: subprocess.Popen[str] | ForkedCommand | None = None
         self._environment = {**os.environ, "ATOLL_DATA": str(data), **BUILD}
 
     # commands
 
     def atoll(self, *arguments: str, patience_s: float = 60) -> subprocess.CompletedProcess[str]:
         """Run an atoll command to its end."""
-        done = subprocess.run(
-            [*self.program, *arguments],
-            env=self._environment,
-            capture_output=True,
-            text=True,
-            timeout=patience_s,
-            check=False,
-        )
+        command = [*self.program, *arguments]
+        # A detached cloud would keep the fork server's command line, by which tests find it.
+        if self._forks_commands() and "--detach" not in arguments:
+            done = run_forked(command, self._environment, patience_s)
+        else:
+            done = subprocess.run(
+                command,
+                env=self._environment,
+                capture_output=True,
+                text=True,
+                timeout=patience_s,
+                check=False,
+            )
         self._keys |= secrets_in(done.stdout)
         return done
+
+    def _forks_commands(self) -> bool:
+        return self.is_forked and self.program is ATOLL and can_fork(self._environment)
 
     def fleet(self) -> dict[str, Any]:
         """Return what `atoll status --json` says of all nodes."""
@@ -154,17 +170,13 @@ class RunningCloud:
         services = STORE if is_plain else ()
         is_usual = not self.prefix and self.program is ATOLL and "--registry" not in flags
         program = WITH_FORKS + [str(forks())] if is_usual and self.is_forked else self.program
+        command = [*self.prefix, *program, "up", "--listen", f"{self.host}:0", *services, *flags]
         with self._errors.open("ab") as errors:
+            if is_usual and self._forks_commands():
+                self._process = ForkedCommand(command, self._environment, stderr=errors)
+                return
             self._process = subprocess.Popen(
-                [
-                    *self.prefix,
-                    *program,
-                    "up",
-                    "--listen",
-                    f"{self.host}:0",
-                    *services,
-                    *flags,
-                ],
+                command,
                 env=self._environment,
                 stdout=subprocess.PIPE,
                 stderr=errors,

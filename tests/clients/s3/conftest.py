@@ -22,7 +22,7 @@ def bench(shared_cloud: RunningCloud, tmp_path: Path) -> Bench:
     return Bench(shared_cloud, tmp_path)
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def s3(shared_cloud: RunningCloud) -> Any:
     """A client beside the tried one, which makes buckets and looks at what is there."""
     known = shared_cloud.credentials()
