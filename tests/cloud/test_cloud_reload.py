@@ -18,6 +18,7 @@ HALF, REST = distinct_bytes(300_000, seed=1), distinct_bytes(300_000, seed=2)
 
 
 @pytest.mark.parametrize("nodes", [(), ("--nodes", "2")], ids=["alone", "two nodes"])
+@pytest.mark.sample(nodes=[("--nodes", "2")])
 def test_users_change_while_clients_go_on(cloud: RunningCloud, nodes: tuple[str, ...]) -> None:
     cloud.start("--workers", "1", *nodes)
     login, users = log_in(cloud), cloud.storage.users

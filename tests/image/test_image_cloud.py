@@ -99,6 +99,7 @@ def begin_upload(cloud: ImageCloud, image: Any, head: str = "") -> socket.socket
 
 @pytest.mark.process
 @pytest.mark.parametrize("kind", ["cloud", "with_tls"])
+@pytest.mark.sample(kind=["with_tls"])
 def test_bytes_flow_while_the_control_process_stands_still(
     request: pytest.FixtureRequest, kind: str
 ) -> None:

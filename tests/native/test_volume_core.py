@@ -40,7 +40,9 @@ DATA = bytes(range(256)) * 16 + bytes(4096)
 def test_maps_are_what_was_written_to_them(check: str, tmp_path: Path) -> None:
     """Thousands of random changes, copies and stored pages, in C with sanitizers."""
     program = tmp_path / "check"
-    sources = [str(Path(__file__).with_name(check)), *map(str, sorted(SOURCES.glob("*.c")))]
+    # Volumes use neither, and their vector code takes long to compile with sanitizers.
+    used = (path for path in SOURCES.glob("*.c") if not path.name.startswith(("rs", "md5")))
+    sources = [Path(__file__).with_name(check), *sorted(used)]
     subprocess.run(
         ["gcc", *FLAGS, f"-I{SOURCES}", *sources, *LINKED, "-o", str(program)], check=True
     )

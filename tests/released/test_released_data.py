@@ -13,7 +13,9 @@ from tests.released.stored_cluster import IMPORTS, WRITES, atoll, check_volume
 pytestmark = pytest.mark.sandbox
 
 
-@pytest.fixture(scope="module", params=["8d4f489d", "d155c9b8"])
+@pytest.fixture(
+    scope="module", params=[pytest.param("8d4f489d", marks=pytest.mark.long), "d155c9b8"]
+)
 def folder(request, tmp_path_factory):
     archive = Path(__file__).with_name(request.param) / "cluster.tar.xz"
     return stored.unpack(archive, tmp_path_factory.mktemp("old"))

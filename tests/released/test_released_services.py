@@ -18,6 +18,7 @@ RELEASED = HERE.parents[1] / "build" / "df910c93" / ".venv" / "bin" / "atoll"
 
 @pytest.mark.sandbox
 @pytest.mark.parametrize("release", ["df910c93", "8d4f489d", "d155c9b8"])
+@pytest.mark.sample(release=["df910c93"])  # the oldest goes through every migration
 def test_a_cloud_that_was_killed_amid_its_work(release, tmp_path):
     data = stored.unpack(HERE / release / "half_done.tar.xz", tmp_path)
     facts = json.loads((data / "facts.json").read_text())

@@ -140,23 +140,25 @@ async def make_things(cloud: Cloud, name: str) -> dict[str, str]:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", DECLARATIONS)
-async def test_nobody_gets_in_who_may_not(cloud: Cloud, name: str) -> None:
-    service, things = DECLARATIONS[name], await make_things(cloud, name)
-    nobody = Caller(cloud.app)
-    assert await walk(service, nobody.of(name), {401}, things=things) == []
+async def test_nobody_gets_in_who_may_not(cloud: Cloud) -> None:
+    things = {name: await make_things(cloud, name) for name in DECLARATIONS}
 
-    guest = await cloud.visitor("guest", things["project_id"], "guest")
-    assert await walk(service, guest.of(name), {403}, things=things, only=needs_role) == []
+    async def check(caller: Caller, expected: set[int], **options: Any) -> None:
+        for name, service in DECLARATIONS.items():
+            wrong = await walk(service, caller.of(name), expected, things=things[name], **options)
+            assert wrong == [], name
+
+    await check(Caller(cloud.app), {401})
+
+    guest = await cloud.visitor("guest", cloud.things["project_id"], "guest")
+    await check(guest, {403}, only=needs_role)
 
     elsewhere = await cloud.admin.make("projects", project={"name": "elsewhere"})
-    ordinary = ("reader", "member", "manager")
-    stranger = await cloud.visitor("stranger", elsewhere, *ordinary)
-    refused = {403, 404}
-    assert await walk(service, stranger.of(name), refused, things=things, only=is_owned) == []
+    stranger = await cloud.visitor("stranger", elsewhere, "reader", "member", "manager")
+    await check(stranger, {403, 404}, only=is_owned)
 
     cloud.clock.ahead_s = TOKEN_LIFE_S_MAX
-    assert await walk(service, cloud.admin.of(name), {401}, things=things) == []
+    await check(cloud.admin, {401})
 
 
 WITHOUT_A_ROLE = {

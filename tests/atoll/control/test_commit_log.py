@@ -400,8 +400,8 @@ async def test_a_crash_before_or_after_any_write_to_the_store(tmp_path, autojump
             return
 
 
-@pytest.mark.sample(seed=[0, 1])
 @pytest.mark.parametrize("seed", range(60))
+@pytest.mark.sample(seed=[0])
 async def test_nodes_compete_freeze_and_crash_at_random(tmp_path, autojump_clock, seed):
     dice = random.Random(seed)
 

@@ -64,7 +64,7 @@ def test_the_device_has_trees_worth_flipping(device: Path) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("table", TABLES)
 @pytest.mark.parametrize("part", PROVEN, ids=lambda part: part.name)
-@pytest.mark.sample(table=["objects", "inline"])
+@pytest.mark.sample(table=["objects"])
 def test_no_bit_of_a_key_or_value_leads_to_a_wrong_answer(
     device: Path, tmp_path: Path, table: str, part: Part
 ) -> None:
@@ -79,6 +79,7 @@ def test_no_bit_of_a_key_or_value_leads_to_a_wrong_answer(
 @pytest.mark.slow
 @pytest.mark.parametrize("table", ["objects", "rows"])
 @pytest.mark.parametrize("part", UNPROVEN, ids=lambda part: part.name)
+@pytest.mark.sample(table=["rows"])
 def test_what_lmdb_hides_is_left_to_the_audit(
     device: Path, tmp_path: Path, table: str, part: Part
 ) -> None:

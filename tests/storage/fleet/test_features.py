@@ -88,6 +88,7 @@ async def findings(scene):
 
 
 @each_feature
+@pytest.mark.sample(feature=[CLUSTER_FEATURES[0], CLUSTER_FEATURES[-1]])
 def test_a_feature_needs_all_nodes_and_then_excludes_older_ones(feature):
     async def story(scene):
         override_report(scene, features=sorted(NAMES - {feature.name}))

@@ -131,6 +131,7 @@ async def test_without_the_source_only_what_needs_it_fails(
 
 
 @pytest.mark.parametrize(("seed", "replicas"), [(1, 1), (2, 1), (3, 1), (4, 3)])
+@pytest.mark.sample(seed=[1, 4])
 async def test_a_client_always_sees_one_history(
     autojump_clock: MockClock, seed: int, replicas: int
 ) -> None:

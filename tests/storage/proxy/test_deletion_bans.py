@@ -298,6 +298,7 @@ async def run_partitioned(bucket, operation, away, unreached=()):
 
 @pytest.mark.parametrize("voters", [3, 4, 5])
 @pytest.mark.parametrize("seeds", [30, pytest.param(600, marks=pytest.mark.long)])
+@pytest.mark.sample(voters=[3])
 async def test_random_unfinished_rounds_lose_no_object(voters, seeds, autojump_clock):
     def delete(store):
         return store.delete_container("a", "c")

@@ -71,6 +71,7 @@ class BadNetwork(MemoryNetwork):
 
 
 @pytest.mark.parametrize("seed", range(8))
+@pytest.mark.sample(seed=[0, 1, 2])
 async def test_calls(seed: int, autojump_clock: trio.testing.MockClock) -> None:
     network = BadNetwork(seed)
     simulated = simulated_world(seed)
@@ -106,6 +107,7 @@ async def test_calls(seed: int, autojump_clock: trio.testing.MockClock) -> None:
 
 
 @pytest.mark.parametrize("seed", range(4))
+@pytest.mark.sample(seed=[0, 1])
 async def test_commits_say_what_happened(seed: int, autojump_clock: trio.testing.MockClock) -> None:
     """What was accepted is there, what was surely not sent is not."""
     network = BadNetwork(100 + seed)

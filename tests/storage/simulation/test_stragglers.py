@@ -80,9 +80,9 @@ def impair(scene, fault, delay_s=DELAY_S):
     return number
 
 
-@pytest.mark.sample(fault=["link"])
 @pytest.mark.parametrize("fault", ["link", "disk", "own disk"])
 @pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.sample(fault=["link"], kind=["streamed", "packed fragments"])
 def test_writes_keep_their_pace_and_the_straggler_is_repaired(kind, fault):
     async def story(scene):
         client = Client(scene, *KINDS[kind])

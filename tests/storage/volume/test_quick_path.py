@@ -46,6 +46,7 @@ async def work(client: ExportClient, rng: random.Random, expected: bytearray) ->
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
+@pytest.mark.sample(seed=[0])
 async def test_both_ways_lead_to_the_same(
     tmp_path: Path, seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -209,6 +209,7 @@ ONE_DEVICE, THREE_DEVICES = Shape(1, 1, 1, 1), Shape(1, 3, 3, 1)
         pytest.param(THREE_DEVICES, 5, marks=pytest.mark.long),
     ],
 )
+@pytest.mark.sample(shape=[ONE_DEVICE])
 def test_a_power_cut_at_any_step_loses_nothing(shape: Shape, stride: int) -> None:
     at = 1
     while cut_at(at, shape):

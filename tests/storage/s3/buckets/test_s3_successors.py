@@ -152,6 +152,7 @@ async def race(work, api, fill, calls):
 @pytest.mark.parametrize(
     ("work", "api"), [("DeleteBucket", "swift"), ("CreateBucket", "s3"), ("sweeper", "s3")]
 )
+@pytest.mark.sample(work=["DeleteBucket"], fill=[store_objects])
 async def test_a_stalled_clean_up_spares_the_next_bucket(work, api, fill, autojump_clock):
     for calls in count():
         if not await race(work, api, fill, calls):
