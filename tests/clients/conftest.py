@@ -27,7 +27,7 @@ _outcomes = pytest.StashKey[dict[tuple[str, str, str], str]]()
 @pytest.fixture(scope="module")
 @needs("process")
 def shared_cloud(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningCloud]:
-    """A running cloud that all tests of clients share; nothing may surprise it."""
+    """A running cloud that the tests of a file share; nothing may surprise it."""
     cloud = RunningCloud(tmp_path_factory.mktemp("clients") / "data")
     cloud.start("--workers", "2")
     yield cloud
