@@ -135,6 +135,8 @@ class WithSecondCluster(Activity):
 
         def restore() -> None:
             self._run.note("operator", "restores the second cluster")
+            self._set_link(is_cut=True)  # or a call would wait a minute for its timeout
+            self._set_link(is_cut=False)
             for machine, files, indexes in snapshots:
                 machine.cut_power()
                 machine.free_disk()
