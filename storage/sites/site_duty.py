@@ -148,10 +148,12 @@ class SiteDuty:
                 await self._fence()
         if record.role is not Role.JOINING:
             return {"settled": record.requested}
+        first_ms, last_ms = await self._uncopied_period(record)
         return {
             "role": Role.STANDBY,
-            "keeps_from_ms": await self._first_uncopied_ms(record),
-            "since_ms": site.now_ms(),
+            "keeps_from_ms": first_ms,
+            # Only writes up to this time are set aside, and other clocks may be ahead of this one.
+            "since_ms": max(site.now_ms(), site.store.clock.latest_ms, last_ms),
             "checkpoint": Checkpoint(),
             "scan": ScanPosition(),
         }
@@ -171,13 +173,15 @@ class SiteDuty:
         listed = await collections(Exports(self._site, record.accounts))
         return any(await gather(mark, [subject for subject, _ in listed if subject.container]))
 
-    async def _first_uncopied_ms(self, record: SiteRecord) -> int | None:
-        """Return the time of the oldest write that this site's former standby may lack."""
-        if record.checkpoint.time_ms:
-            page = await self._feed.read(record.checkpoint, b"", record.accounts)
-            if page.coverage is Coverage.COMPLETE:
-                return milliseconds(page.changes[0].key) if page.changes else None
-        return record.keeps_from_ms
+    async def _uncopied_period(self, record: SiteRecord) -> tuple[int | None, int]:
+        """Return the times of the first write that the other site may lack, and the last logged."""
+        if not record.checkpoint.time_ms:
+            return record.keeps_from_ms, 0
+        page = await self._feed.read(record.checkpoint, b"", record.accounts)
+        first_ms = record.keeps_from_ms
+        if page.coverage is Coverage.COMPLETE:
+            first_ms = milliseconds(page.changes[0].key) if page.changes else None
+        return first_ms, milliseconds(page.last)
 
 
 def _has_work(record: SiteRecord) -> bool:

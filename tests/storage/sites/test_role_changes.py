@@ -18,6 +18,7 @@ from storage.s3.encryption.keyring import Keyring
 from storage.s3.encryption.node_keys import install_keys
 from storage.s3.iam.store import DirectoryStore
 from storage.sites import exports, uploads
+from storage.sites.site import Site
 from tests.distinct import distinct_bytes
 from tests.storage.proxy.moving_env import move_bucket
 from tests.storage.s3.s3_harness import ApiError
@@ -262,3 +263,20 @@ async def test_a_bucket_with_the_longest_name_is_recovered(sites, autojump_clock
     await a.client.call("PutObject", Bucket=bucket, Key="late", Body=b"data")
     await a.follow(b)
     assert await recovered(a) == {"late": b"data"}
+
+
+@pytest.mark.parametrize("is_drill", [False, True])
+async def test_a_slow_keeper_sets_the_last_writes_aside(
+    sites, monkeypatch, is_drill, autojump_clock
+):
+    a, b = sites
+    await b.follow(a)
+    await b.operations.promote()
+    former, primary = (b, a) if is_drill else (a, b)
+    await former.put("both", b"only here")
+    await trio.sleep(0.1)
+    await primary.put("both", b"later")
+    now_ms = Site.now_ms
+    monkeypatch.setattr(Site, "now_ms", lambda site: now_ms(site) - 8000 * (site is former.site))
+    await former.follow(primary)
+    assert await recovered(former) == {"both": b"only here"}
