@@ -66,6 +66,17 @@ class Condition(Protocol):
         """
 
 
+class SeeingMarkers:
+    """Wraps a `Condition` that gets a current delete marker, instead of None."""
+
+    def __init__(self, condition: Condition) -> None:
+        self._condition = condition
+
+    def __call__(self, current: ObjectRecord | None, /) -> None:
+        """See `Condition`."""
+        self._condition(current)
+
+
 class IfTags(NamedTuple):
     """The `Condition` of HTTP: the entity tags in If-Match and If-None-Match; "*" is any."""
 

@@ -72,7 +72,7 @@ class Deletions:
         def judge(current: ObjectRecord | None) -> None:
             living = current if self._recorder.lives(current, container) else None
             if condition is not None:
-                condition(living)
+                self._recorder.apply_condition(condition, current, container)
             if living is None and is_off:
                 raise ObjectMissingError(name)
             found.append(living)

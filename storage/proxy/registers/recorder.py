@@ -35,7 +35,7 @@ from storage.proxy.agreement.ballots import Ballot, OutvotedError
 from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.key_locks import KeyLocks
 from storage.proxy.agreement.request_scope import take_sight
-from storage.proxy.engine import Condition, Versioning
+from storage.proxy.engine import Condition, SeeingMarkers, Versioning
 from storage.proxy.registers.agreement import Agreement, Attempts
 from storage.proxy.registers.registers import Registers
 from storage.proxy.registers.rows import has_version_row
@@ -113,14 +113,23 @@ class Recorder:
         return self.lives(record, container)
 
     def of_living(self, container: ContainerRecord, condition: Condition | None) -> Judge | None:
-        """Return a judge for records of any state; it shows only living ones to the condition."""
+        """Return a judge for records of any state; see `apply_condition`."""
         if condition is None:
             return None
 
         def judge(current: ObjectRecord | None) -> None:
-            condition(current if self.lives(current, container) else None)
+            self.apply_condition(condition, current, container)
 
         return judge
+
+    def apply_condition(
+        self, condition: Condition, current: ObjectRecord | None, container: ContainerRecord
+    ) -> None:
+        """Apply a condition to a name's current record, which may have any state."""
+        is_shown = self.lives(current, container) or (
+            isinstance(condition, SeeingMarkers) and self.is_there(current, container)
+        )
+        condition(current if is_shown else None)
 
     async def look(self, target: Target, judge: Judge | None) -> bytes:
         """Judge the current version; return its `changed`.

@@ -14,7 +14,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from storage.model.object import ObjectRecord
-from storage.proxy.engine import Condition
+from storage.proxy.engine import Condition, SeeingMarkers
 from storage.s3.access.authorization import Resource
 from storage.s3.attributes.versions import show_version, version_header
 from storage.s3.errors import S3Error
@@ -111,7 +111,7 @@ def newer_only(system: Mapping[str, str]) -> Condition | None:
         if current is not None:
             _require_older(current, origin)
 
-    return judge
+    return SeeingMarkers(judge)  # a deletion may arrive while an older replica is uploaded
 
 
 def _require_older(current: ObjectRecord, origin: Origin) -> None:

@@ -8,7 +8,7 @@ from trio.testing import MockClock
 from storage.model.object import ObjectRecord
 from storage.proxy.engine import Attributes
 from storage.s3.marks import REPLICATED, REPLICATION_STATUS
-from storage.s3.replication.receiving import HEADER
+from storage.s3.replication.receiving import HEADER, Receiver
 from tests.storage.s3.replication.replication_steps import BACK, keeper, replicate, rule, settle
 from tests.storage.s3.s3_harness import S3, ApiError, Client
 
@@ -73,6 +73,21 @@ async def test_a_replica_of_parts_has_its_place_in_the_order(tester: Client) -> 
     assert caught.value.code == "PreconditionFailed"
     assert await begin(OLD) == (412, "")
     assert await read(tester) == b"new"
+
+
+@pytest.mark.parametrize("method", ["PUT", "DELETE"])
+async def test_a_deletion_may_overtake_an_admitted_replica(tester, monkeypatch, method):
+    admit = Receiver.admit
+
+    async def overtaken(*arguments):
+        marks = await admit(*arguments)
+        monkeypatch.setattr(Receiver, "admit", admit)
+        assert (await tester.request("DELETE", "/copies/a", "", {HEADER: NEW})).status == 204
+        return marks
+
+    monkeypatch.setattr(Receiver, "admit", overtaken)
+    assert (await tester.request(method, "/copies/a", "", {HEADER: OLD})).status == 412
+    assert (await tester.request("GET", "/copies/a")).status == 404
 
 
 async def test_only_who_may_replicate_sends_replicas(s3: S3, tester: Client) -> None:
