@@ -12,7 +12,7 @@ import click
 
 from atoll.commands import data_option, json_option
 from atoll.console import Progress, print_listing, progress
-from atoll.errors import OperatorError
+from atoll.errors import NotRunningError, OperatorError
 from atoll.world import World, wall_s
 
 if TYPE_CHECKING:  # imported when a command runs, so that `atoll --help` is fast
@@ -62,8 +62,8 @@ def fsck(data: Path, as_json: bool, no_payloads: bool, read_only: bool) -> None:
     """Count all copies and fragments on the devices themselves, and verify the payloads.
 
     Works whether the cloud runs or not. A running cloud is told of damaged payloads, and repairs
-    them. Exits like `atoll durability`, with which it must agree. It also exits with 3
-    if an object's data is missing from the policy of its storage class.
+    them; needed data is restored from its trash. Exits like `atoll durability`, with which it must
+    agree. It also exits with 3 if an object's data is missing from the policy of its storage class.
     """
     import trio
 
@@ -100,6 +100,8 @@ def fsck(data: Path, as_json: bool, no_payloads: bool, read_only: bool) -> None:
                 await _seal(world, data, key)
         return findings
 
+    if not read_only:
+        _review_trash(data)
     with open_below(world, data.absolute()) as opened:
         with progress("Checking") as bar:
             findings = trio.run(count, opened, bar)
@@ -117,6 +119,29 @@ def fsck(data: Path, as_json: bool, no_payloads: bool, read_only: bool) -> None:
         _show(findings.stock, opened, None, facts, as_json=as_json)
         if findings.failures:  # ranges counted earlier include copies that are now unreadable
             sys.exit(EXIT_SHORT)
+
+
+def _review_trash(data: Path) -> None:
+    """Restore what is needed from the trash of all devices, if a cloud is running."""
+    from storage.auditor.trash_review import TrashReview
+    from storage.duties.duty import free_duty
+    from storage.node.running import Running, run_on_cloud
+
+    async def review(running: Running) -> int:
+        node, duty = running.node, free_duty(running.world.clock)
+        return await TrashReview(
+            node.store, node.replicas.values(), node.epochs, duty, 0
+        ).run_whole()
+
+    try:
+        restored = run_on_cloud(data, review)
+    except NotRunningError:
+        return
+    except OperatorError as error:
+        click.echo(f"atoll: the trash was not checked: {error}", err=True)
+        return
+    if restored:
+        click.echo(f"atoll: objects restored from the trash: {restored}", err=True)
 
 
 async def read_stock(world: World, data: Path, opened: Opened) -> Stock:

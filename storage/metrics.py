@@ -87,6 +87,15 @@ OUTBOX_ENTRIES = Metric(
 QUARANTINED = Metric(
     "atoll_quarantined_payloads", "gauge", "Payloads in a device's quarantine.", ("device",)
 )
+TRASH_BYTES = Metric(
+    "atoll_trash_bytes", "gauge", "Size of the payloads in a device's trash.", ("device",)
+)
+TRASH_RESTORES = Metric(
+    "atoll_trash_restores",
+    "gauge",
+    "Records and fragments that a device restored from its trash; 0 a day after the last one.",
+    ("device",),
+)
 PARTITIONS_UNREADABLE = Metric(
     "atoll_partitions_unreadable", "gauge", "Partitions of which no device can be read."
 )
@@ -304,6 +313,8 @@ METRICS = (
     NODES_SILENT,
     OUTBOX_ENTRIES,
     QUARANTINED,
+    TRASH_BYTES,
+    TRASH_RESTORES,
     REQUESTS,
     REQUESTS_SHED,
     REQUEST_SECONDS,

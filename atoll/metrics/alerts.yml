@@ -91,6 +91,13 @@ groups:
           summary: "Device {{ $labels.device }} on {{ $labels.instance }} returned corrupt data."
           runbook: docs/how-to/troubleshoot.md#atolldevicecorruption
 
+      - alert: AtollRestoredFromTrash
+        expr: atoll_trash_restores > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A bug deleted needed data. Device {{ $labels.device }} on {{ $labels.instance }} restored it."
+          runbook: docs/how-to/troubleshoot.md#atollrestoredfromtrash
+
       - alert: AtollScrapeFailing
         expr: up{job="atoll"} == 0
         for: 2m

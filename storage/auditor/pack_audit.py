@@ -20,6 +20,7 @@ from storage.duties.duty import Duty
 from storage.model.index import Index, Snapshot
 from storage.model.seal import DamagedError
 from storage.model.sums import RANGES
+from storage.model.trash import read_entry
 
 SPAN_BYTES = 1024 * 1024
 SEARCH_PAGE = 1000
@@ -155,7 +156,8 @@ class PackAudit:
         with self._index.snapshot() as snapshot:
             current = find_place(snapshot, name)
             reference = find_reference(snapshot, name, description)
-        if current != place:
+            is_trashed = reference is None and read_entry(snapshot, name) is not None
+        if current != place or is_trashed:
             return True  # it was deleted, or compaction has verified and moved it
         if reference is None:
             self._anonymous.add(name)

@@ -6,8 +6,6 @@ from atoll.world import Clock, wall_s
 from storage.model.index import Batch
 from storage.model.seal import pack
 from storage.model.trash import (
-    ENTRIES,
-    ENTRY_VERSION,
     TABLE,
     TOTALS,
     TrashEntry,
@@ -15,6 +13,7 @@ from storage.model.trash import (
     order_key,
     read_entry,
     read_totals,
+    stored_pairs,
 )
 
 
@@ -47,19 +46,19 @@ class Trash:
         self.forget(batch, entry.name)
         self.may_have_entries = True
         totals = read_totals(batch)
-        entry = entry._replace(sequence=totals.last_sequence + 1, trashed_ms=self.now_ms())
-        _put(batch, ENTRIES + entry.name, (ENTRY_VERSION, *entry))
-        _put(batch, order_key(entry.sequence), entry.name)
-        if entry.record is not None:
-            _put(batch, entry.name_key, None)
+        sequence = totals.last_sequence + 1
+        while batch.get(TABLE, order_key(sequence)) is not None:  # the totals were damaged
+            sequence += 1
+        for key, value in stored_pairs(entry._replace(sequence=sequence, trashed_ms=self.now_ms())):
+            batch.put(TABLE, key, value)
         size_bytes = totals.size_bytes + entry.size_bytes
-        self._store(batch, totals._replace(size_bytes=size_bytes, last_sequence=entry.sequence))
+        self._store(batch, totals._replace(size_bytes=size_bytes, last_sequence=sequence))
 
     def forget(self, batch: Batch, name: bytes) -> None:
         """Remove the entry of a payload, if there is one, but not the payload."""
         entry = read_entry(batch, name) if self.may_have_entries else None
         if entry is not None:
-            for key in (ENTRIES + name, order_key(entry.sequence), entry.name_key):
+            for key, _ in stored_pairs(entry):
                 batch.delete(TABLE, key)
             totals = read_totals(batch)
             size_bytes = max(0, totals.size_bytes - entry.size_bytes)
@@ -75,8 +74,4 @@ class Trash:
         self._store(batch, read_totals(batch))
 
     def _store(self, batch: Batch, totals: TrashTotals) -> None:
-        _put(batch, TOTALS, totals._replace(clock_ms=self.now_ms()))
-
-
-def _put(batch: Batch, key: bytes, fields: object) -> None:
-    batch.put(TABLE, key, pack(key, fields))
+        batch.put(TABLE, TOTALS, pack(TOTALS, totals._replace(clock_ms=self.now_ms())))

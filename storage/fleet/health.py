@@ -73,6 +73,9 @@ def check_objects(counts: Mapping[str, Any]) -> Iterator[Reason]:
 def check_fleet(fleet: Mapping[str, Any], clock_drift_s_max: float) -> Iterator[Reason]:
     """Yield what is wrong with the nodes and devices of `storage.fleet.status.fleet_status`."""
     # These come first, because `atoll status` shows only the first few warnings.
+    if devices := [str(one["device"]) for one in fleet["devices"] if one.get("trash_restores")]:
+        message = "a bug deleted needed data; it was restored from the trash of these devices"
+        yield _warning("trash_restored", f"{message}: {', '.join(devices)}")
     if fleet.get("is_rotating_keys"):
         message = "the old keys are still valid; repeat atoll cluster rotate-keys unless it runs"
         yield _warning("key_rotation", message)

@@ -197,6 +197,7 @@ def _device(rings: Rings, number: int, report: Report | None) -> dict[str, Any]:
         **{name: facts.get(name, "") for name in ("index_folder", "index_warning", "index_error")},
         "outbox": facts.get("outbox", 0),
         "quarantined": facts.get("quarantined", 0),
+        **{name: facts.get(name, 0) for name in ("trash_bytes", "trash_restores")},
         "lacking": compared.get("lacking", 0),
         "foreign": compared.get("foreign", 0),
         "audit": keeper.get("audits", {}).get(f"device_{number}", {}),

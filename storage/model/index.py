@@ -161,12 +161,18 @@ def prove_absent(snapshot: Snapshot, table: str, key: bytes, prefix: bytes | Non
         DamagedError: the place where the key would be is damaged.
     """
     after = snapshot.seek(table, key)
+    check_neighbours(snapshot, table, key, after)
+    if prefix is None and after is not None and after[0] == key:
+        raise DamagedError(table, key, "found on a second look")
+
+
+def check_neighbours(
+    snapshot: Snapshot, table: str, key: bytes, after: tuple[bytes, bytes] | None
+) -> None:
+    """Do `prove_absent` for a caller whose seek has just returned the next entry."""
     before = snapshot.seek_before(table, key)
-    if after is not None:
-        if after[0] < key or not is_sealed(*after):
-            raise DamagedError(table, key, "the next entry is damaged")
-        if prefix is None and after[0] == key:
-            raise DamagedError(table, key, "found on a second look")
+    if after is not None and (after[0] < key or not is_sealed(*after)):
+        raise DamagedError(table, key, "the next entry is damaged")
     if before is not None and (before[0] >= key or not is_sealed(*before)):
         raise DamagedError(table, key, "the entry before is damaged")
 

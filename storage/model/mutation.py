@@ -433,7 +433,7 @@ class TrashObject(NamedTuple):
 
 
 class TrashFragments(NamedTuple):
-    """`DropFragments` into the trash. With a number, another device has that fragment."""
+    """`DropFragments` into the trash."""
 
     policy: int
     name_hash: bytes

@@ -21,7 +21,7 @@ from storage.model.fragments import Fragment
 from storage.model.index import Snapshot
 from storage.model.mutation import DropFragments, TrashFragments, TrashObject, WithdrawObject
 from storage.model.object import POLICY_SIZE_BYTES, ObjectRecord, State, decode_object
-from storage.model.seal import is_sealed, unpack
+from storage.model.seal import is_sealed, pack, unpack
 
 TABLE: Final = "facts"
 ENTRY_VERSION: Final = 1
@@ -69,8 +69,7 @@ class TrashEntry(NamedTuple):
         name: the name of the payload on its device.
         prefix: the prefix of the keys of its object's records.
         size_bytes: the size of the payload on this device.
-        is_replaced: for a record, whether a tombstone took its place; for a fragment, whether a
-            copy on another device did.
+        is_replaced: whether a tombstone took the place of the record.
         trashed_ms: the value of `TrashTotals.clock_ms` when it was added.
     """
 
@@ -121,6 +120,17 @@ def order_key(sequence: int) -> bytes:
     return ORDER + sequence.to_bytes(8)
 
 
+def stored_pairs(entry: TrashEntry) -> Iterator[tuple[bytes, bytes]]:
+    """Yield the keys and values that store an entry."""
+    fields: dict[bytes, object] = {
+        ENTRIES + entry.name: (ENTRY_VERSION, *entry),
+        order_key(entry.sequence): entry.name,
+    }
+    if entry.record is not None:
+        fields[entry.name_key] = None
+    return ((key, pack(key, value)) for key, value in fields.items())
+
+
 def read_totals(snapshot: Snapshot) -> TrashTotals:
     """Return the totals; zeros if they are damaged."""
     value = snapshot.get(TABLE, TOTALS)
@@ -163,8 +173,13 @@ def entries_of_name(snapshot: Snapshot, name_hash: bytes, after: bytes) -> list[
 
 def entries_of_write(snapshot: Snapshot, payload_id: bytes) -> list[TrashEntry]:
     """Return the entries of one payload and of its fragments."""
-    pairs = _scan(snapshot, ENTRIES + payload_id, ENTRIES + payload_id)
-    return list(_entries(snapshot, (key[len(ENTRIES) :] for key, _ in pairs)))
+    return list(walk_by_name(snapshot, payload_id))
+
+
+def walk_by_name(snapshot: Snapshot, prefix: bytes = b"") -> Iterator[TrashEntry]:
+    """Yield the entries whose payload names have a prefix. This needs none of their other keys."""
+    pairs = _scan(snapshot, ENTRIES + prefix, ENTRIES + prefix)
+    return _entries(snapshot, (key[len(ENTRIES) :] for key, _ in pairs))
 
 
 def _entries(snapshot: Snapshot, names: Iterable[bytes]) -> Iterator[TrashEntry]:

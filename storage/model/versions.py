@@ -19,9 +19,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, Final, NamedTuple
 
-from storage.model.index import Snapshot, lookup, prove_absent, walk
+from storage.model.index import Snapshot, check_neighbours, lookup, walk
 from storage.model.object import (
     NULL_VERSION,
+    POLICY_SIZE_BYTES,
     PREFIX_SIZE_BYTES,
     TABLE,
     ObjectRecord,
@@ -30,10 +31,15 @@ from storage.model.object import (
 )
 from storage.model.seal import DamagedError, is_sealed, pack, unpack, unpack_body
 from storage.model.timestamp import ZERO, Timestamp, inverse
+from storage.model.trash import NAMES as TRASHED_NAMES
+from storage.model.trash import REPLACED
+from storage.model.trash import TABLE as TRASH
 
 SUMMARY: Final = b"\0"
 VERSIONS: Final = b"\1"
 DIRECTORY: Final = b"\2"
+IN_TRASH: Final = 1
+"""In place of `Standing.marks`: the name has no visible version, but the device's trash has one."""
 _AT: Final = PREFIX_SIZE_BYTES
 _END: Final = PREFIX_SIZE_BYTES + 1
 
@@ -123,28 +129,39 @@ def newest(snapshot: Snapshot, prefix: bytes) -> ObjectRecord | None:
     if found is not None and found[0][:_END] == start:
         key = found[0]
         return decode_object(key, unpack(TABLE, key, found[1]))
-    prove_absent(snapshot, TABLE, start, start)
+    check_neighbours(snapshot, TABLE, start, found)
     return None
 
 
-def read_standing(snapshot: Snapshot, prefix: bytes) -> Standing:
+def read_standing(snapshot: Snapshot, prefix: bytes, sees_trash: bool = True) -> Standing:
     """Return the standing of a name; takes one seek if nothing was deleted.
+
+    Args:
+        sees_trash: whether the answer may have `IN_TRASH`.
 
     Raises:
         DamagedError: a record, or the proof that there is none, failed its check.
     """
     found = snapshot.seek(TABLE, prefix)
     if found is None or found[0][:_AT] != prefix:
-        prove_absent(snapshot, TABLE, prefix, prefix)
-        return Standing(None)
-    key = found[0]
-    part = key[_AT:_END]
-    if part == VERSIONS:
-        return Standing(decode_object(key, unpack(TABLE, key, found[1])))
-    if part != SUMMARY:
-        raise DamagedError(TABLE, key, "a directory without versions and without a summary")
-    marks, latest = unpack(TABLE, key, found[1])
-    return Standing(newest(snapshot, prefix), int.from_bytes(marks), Timestamp(latest))
+        check_neighbours(snapshot, TABLE, prefix, found)
+        standing = Standing(None)
+    else:
+        key = found[0]
+        part = key[_AT:_END]
+        if part == VERSIONS:
+            return Standing(decode_object(key, unpack(TABLE, key, found[1])))
+        if part != SUMMARY:
+            raise DamagedError(TABLE, key, "a directory without versions and without a summary")
+        marks, latest = unpack(TABLE, key, found[1])
+        standing = Standing(newest(snapshot, prefix), int.from_bytes(marks), Timestamp(latest))
+    if sees_trash and standing.head is None:
+        # If there is a tombstone, only an inferred deletion can be the reason for the absence.
+        start = TRASHED_NAMES + prefix[POLICY_SIZE_BYTES:] + (REPLACED if standing.marks else b"")
+        trashed = snapshot.seek(TRASH, start)
+        if trashed is not None and trashed[0].startswith(start):
+            return Standing(None, IN_TRASH, standing.latest)
+    return standing
 
 
 def is_alone(snapshot: Snapshot, prefix: bytes, record: ObjectRecord) -> bool:

@@ -164,11 +164,14 @@ def spaces_of(reports: Iterable[Report | None]) -> dict[int, DeviceSpace]:
 
 
 def space_in(status: Report) -> DeviceSpace:
-    """Return the space in the status of a disk process, which may be of an older version."""
+    """Return the space in the status of a disk process, which may be of an older version.
+
+    The trash counts as free, because it gives way to new data.
+    """
     return DeviceSpace(
         status.get("file_system") or f"device {status.get('device')}",
         status.get("total_bytes", 0),
-        status.get("free_bytes", 0),
+        status.get("free_bytes", 0) + status.get("trash_bytes", 0),
         status.get("floor_bytes", 0),
     )
 

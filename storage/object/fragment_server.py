@@ -89,7 +89,7 @@ def drop(txn: Transaction, ask: DropFragments | TrashFragments) -> Decision:
         for fragment in held:
             _sum_up(txn, fragment, -1)
             if isinstance(ask, TrashFragments) and txn.trash.is_enabled and not fragment.is_damaged:
-                txn.trash.add(txn.batch, _trash_entry(fragment, is_replaced=ask.number is not None))
+                txn.trash.add(txn.batch, _trash_entry(fragment))
             else:
                 txn.trash.forget(txn.batch, fragment.file_name)
         for number in numbers:
@@ -101,9 +101,9 @@ def drop(txn: Transaction, ask: DropFragments | TrashFragments) -> Decision:
     return Decision(ACCEPTED, effect)
 
 
-def _trash_entry(fragment: Fragment, *, is_replaced: bool) -> TrashEntry:
+def _trash_entry(fragment: Fragment) -> TrashEntry:
     identity = fragment.file_name, fragment.prefix, fragment.write_id
-    return TrashEntry(*identity, fragment.layout.archive_bytes, None, fragment, is_replaced)
+    return TrashEntry(*identity, fragment.layout.archive_bytes, fragment=fragment)
 
 
 def mark_damaged(txn: Transaction, ask: MarkFragmentDamaged) -> Decision:

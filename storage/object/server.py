@@ -150,7 +150,7 @@ def _is_same(one: ObjectRecord, other: ObjectRecord) -> bool:
 
 def _look(txn: Transaction, prefix: bytes, record: ObjectRecord) -> _Place:
     """Read what a device holds of a name; takes two seeks if the name was never versioned."""
-    standing = read_standing(txn.batch, prefix)
+    standing = read_standing(txn.batch, prefix, sees_trash=False)
     head = standing.head
     if head is None and not standing.marks:
         return _Place(standing, None, is_plain=True)
@@ -325,7 +325,7 @@ def amend(txn: Transaction, ask: AmendObject) -> Decision:
     If the new record points to another tier object, the old payload is dropped.
     """
     prefix, record = object_prefix(ask.policy, ask.name_hash), ask.record
-    standing = read_standing(txn.batch, prefix)
+    standing = read_standing(txn.batch, prefix, sees_trash=False)
     head = standing.head
     held = find_behind(txn.batch, prefix, head, record.version_id)
     if held is None or held.write_id != record.write_id or held.state != State.DATA:

@@ -556,6 +556,9 @@ class Engine(Protocol):
             For each name, what `delete_object` would return or raise.
         """
 
+    async def restore(self, account: str, container: str, name: str) -> None:
+        """Look in the trash for a missing object that something refers to; then read it again."""
+
     # versions
 
     async def delete_version(

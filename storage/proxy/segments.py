@@ -8,7 +8,7 @@ used.
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from contextlib import aclosing, nullcontext
 from typing import Final, Protocol, cast
 
@@ -16,6 +16,7 @@ from storage.model.container import ContainerRecord
 from storage.model.errors import ObjectMissingError, PayloadLostError
 from storage.model.link import Chain, Link, LinkError
 from storage.model.object import ObjectRecord
+from storage.model.reserved import is_reserved
 from storage.proxy.engine import OpenedPayload, Payload, Unseal
 from storage.proxy.manifest import Manifest, ManifestDamagedError, Segment, Span
 from storage.proxy.payloads.sealed import OpenSealed
@@ -42,6 +43,10 @@ class FindObject(Protocol):
         """Return a living object, or None."""
 
 
+Restore = Callable[[str, str, str], Awaitable[None]]
+"""See `Engine.restore`."""
+
+
 class Composites:
     """The composites of a store.
 
@@ -50,7 +55,10 @@ class Composites:
         find_object: looks up an object in the store.
     """
 
-    def __init__(self, find_container: FindContainer, find_object: FindObject) -> None:
+    def __init__(
+        self, find_container: FindContainer, find_object: FindObject, restore: Restore
+    ) -> None:
+        self._restore = restore
         self._find_container = find_container
         self._find_object = find_object
         self._known: OrderedDict[bytes, Manifest] = OrderedDict()  # by payload id
@@ -113,6 +121,9 @@ class Composites:
             UnavailableError: too few replicas answer.
         """
         found = await self._find(account, segment)
+        if found is None and is_reserved(segment.container):
+            await self._restore(account, segment.container, segment.name)
+            found = await self._find(account, segment)
         if found is None:
             raise PayloadLostError(f"segment {segment.number}, {segment.name!r}, is gone")
         record, stored = found

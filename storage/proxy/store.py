@@ -72,6 +72,7 @@ from storage.proxy.registers.listing_repair import ListingRepair
 from storage.proxy.registers.records import assemble
 from storage.proxy.segments import Composites
 from storage.proxy.settings import EngineSettings
+from storage.proxy.trash.restorer import Restorer
 
 _FIRST: Final = VersionQuery(limit=1)
 
@@ -113,8 +114,8 @@ class Store:
         self.containers = Containers(records)
         self.accounts = Accounts(context, records.containers, self.containers)
         self.objects = Objects(records, self.payloads)
-        self._tier_reader = TierReader(placement, self.containers, self.objects)
-        self.composites = Composites(self.containers.recent, self._find_segment)
+        self._tier_reader = TierReader(placement, self.containers, self.objects, self.restore)
+        self.composites = Composites(self.containers.recent, self._find_segment, self.restore)
         self._amendments = Amendments(records)
         self.refunds = Refunds(context, self, self._amendments)
         usages = Usages(context, self.containers, self.accounts, self.refunds.collect)
@@ -132,7 +133,10 @@ class Store:
             clock, self.objects, self._tier_reader, self.tiers, self.puts, self._amendments
         )
         self._mass_deletion = MassDeletion(records, self.deletions)
-        self._listing_repair = ListingRepair(records)
+        self.trash = Restorer(self, records, self.migration)
+        records.registers.restore = self.trash.restore_name
+        self.payloads.restore = self.trash.restore_fragments
+        self._listing_repair = ListingRepair(records, self.trash.restore_name)
 
     @property
     def policies(self) -> Policies:
@@ -284,6 +288,9 @@ class Store:
             return Lookup(current, await self.object(current, name))
         found = await self.get_object(current, name)
         return Lookup(current) if found is None else Lookup(current, found[0], found[1])
+
+    async def restore(self, account: str, container: str, name: str) -> None:
+        await self.trash.restore_name(self.hasher(account, container, name))
 
     async def prefetch_versions(self, container: ContainerRecord, name: str) -> None:
         await self.objects.prefetch_versions(container, name)

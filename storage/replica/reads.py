@@ -67,6 +67,7 @@ from storage.model.shards import is_plain
 from storage.model.sites import Subject
 from storage.model.sparse_rows import SparseSnapshot
 from storage.model.sums import read_subrange_cursor
+from storage.model.trash import TrashEntry, entries_after, entries_of_name, entries_of_write
 from storage.model.version_rows import VersionEntry, VersionQuery, list_versions, versions_id
 from storage.model.versions import (
     Sight,
@@ -557,6 +558,12 @@ Args:
 
 FRAGMENT_DEBTS = Read("fragment_debts", read_debts, (plain, plain), many(named(FragmentDebt)))
 """Writes whose fragments must be checked, starting at a key."""
+
+_TRASHED = many(named(TrashEntry, record=_MAYBE_OBJECT, fragment=maybe(named(Fragment))))
+TRASH_PAGE = Read("trash_page", entries_after, (plain,), _TRASHED, is_vote=False)
+TRASH_OF_NAME = Read("trash_of_name", entries_of_name, (plain, plain), _TRASHED, is_vote=False)
+TRASH_OF_WRITE = Read("trash_of_write", entries_of_write, (plain,), _TRASHED, is_vote=False)
+"""These three need the feature `trash`; see `storage.model.trash`."""
 
 SCANS: Final[set[object]] = {
     RANGE_STATES.function, SUBRANGE_STATES.function, SHARED_DIGESTS.function,

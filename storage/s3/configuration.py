@@ -70,6 +70,9 @@ class Configurations:
             return cast(T, self._parsed[known])
         data = await self._read(bucket, kind, pointer)
         if data is None:
+            await self._engine.restore(bucket.account, configuration_of(bucket), kind)
+            data = await self._read(bucket, kind, pointer)
+        if data is None:
             return None
         parsed = parse(data)
         self._parsed[known] = parsed

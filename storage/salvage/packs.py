@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import closing, suppress
-from itertools import islice
+from itertools import chain, islice
 from pathlib import Path
 
 import msgpack
@@ -32,6 +32,7 @@ from storage.model.fragments import TABLE as FRAGMENTS
 from storage.model.fragments import Fragment, encode_fragment
 from storage.model.index import Index, Snapshot, walk
 from storage.model.seal import DamagedError, pack, unpack_body
+from storage.model.trash import walk_trash
 from storage.writer.pack_holes import PAGE_BYTES
 
 BATCH_ENTRIES = 10_000
@@ -95,7 +96,7 @@ def _read(payloads: PayloadFolder, place: Place) -> memoryview | None:
 
 
 def index_candidates(index: Index, payloads: PayloadFolder) -> None:
-    """Index all packs, and the candidates that a record or fragment refers to."""
+    """Index all packs, and the candidates that a record, a fragment or the trash refers to."""
     packs = iter(payloads.list_packs())
     while some := list(islice(packs, BATCH_ENTRIES)):
         with index.batch() as batch:
@@ -105,11 +106,14 @@ def index_candidates(index: Index, payloads: PayloadFolder) -> None:
                     updates.resize(pack_id, file.size())
             updates.finish()
     with index.snapshot() as view:
-        references = all_references(view)
+        references = chain(
+            ((entry.name, b"") for entry in walk_trash(view)),
+            ((reference.name, reference.seal) for reference in all_references(view)),
+        )
         while page := list(islice(references, BATCH_ENTRIES)):
             with index.batch() as batch:
                 updates = PackUpdates(batch)
-                for name, _, seal, _ in page:
+                for name, seal in page:
                     prefix = _CANDIDATES + bytes([len(name)]) + name + seal
                     for _, body in islice(walk(view, TABLE, prefix, prefix), 1):
                         updates.add(name, Place(*unpack_body(body)[1]))

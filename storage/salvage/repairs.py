@@ -13,10 +13,11 @@ from storage.device.journal import Change
 from storage.device.ledger import TABLE as LEDGER
 from storage.device.pack_index import find_place
 from storage.device.payload import PayloadFolder
+from storage.model import trash
 from storage.model.account import read_account
 from storage.model.container import ContainerRecord, read_container
 from storage.model.due import DueKind, due_key
-from storage.model.index import Snapshot
+from storage.model.index import Snapshot, walk
 from storage.model.object import (
     POLICY_SIZE_BYTES,
     PREFIX_SIZE_BYTES,
@@ -144,6 +145,23 @@ def _lacks_payload(view: Snapshot, payloads: PayloadFolder, record: ObjectRecord
     if record.location.where == Where.FILE:
         return not payloads.has_file(record.payload_id)
     return record.location.where == Where.DAMAGED
+
+
+def reindex_trash(view: Snapshot) -> Iterator[Change]:
+    """Rebuild the keys and totals of the trash from its surviving entries, so that all expire."""
+    for prefix in (trash.ORDER, trash.NAMES):
+        yield from ((trash.TABLE, key, None) for key, _ in walk(view, trash.TABLE, prefix, prefix))
+    stored = trash.read_totals(view)
+    totals = stored._replace(size_bytes=0)
+    for entry in trash.walk_by_name(view):
+        yield from ((trash.TABLE, key, value) for key, value in trash.stored_pairs(entry))
+        totals = totals._replace(
+            size_bytes=totals.size_bytes + entry.size_bytes,
+            last_sequence=max(totals.last_sequence, entry.sequence),
+            clock_ms=max(totals.clock_ms, entry.trashed_ms),
+        )
+    if totals != stored:
+        yield trash.TABLE, trash.TOTALS, pack(trash.TOTALS, totals)
 
 
 def recount_rows(view: Snapshot) -> Iterator[Change]:

@@ -164,6 +164,7 @@ def _rebuild(
         if hasher is not None:
             _repair(index, partial(repairs.match_listings, hasher=hasher, lost=lost))
             _repair(index, repairs.repair_versions)
+        _repair(index, repairs.reindex_trash)
         _repair(index, partial(packs.find_candidates, payloads=device.payloads))
         packs.index_candidates(index, device.payloads)
         _repair(index, packs.find_orphans)

@@ -41,6 +41,7 @@ from storage.simulation.sites.standby import Standby
 from storage.simulation.slowness import Slowness
 from storage.simulation.stalls import Stalls
 from storage.simulation.transitions import Transitions
+from storage.simulation.trash_watch import TrashWatch
 from storage.simulation.workload import Client, count_clients, draw_mixture
 from storage.simulation.wrong_rows import AuditWatch, WrongRows
 
@@ -73,6 +74,7 @@ ACTIVITIES: tuple[type[Activity], ...] = (
     Durability,
     Stalls,
     PolicyMoves,
+    TrashWatch,
     Slowness,
     KeyRotations,
     Standby,

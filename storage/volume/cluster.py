@@ -166,6 +166,9 @@ class Cluster(Protocol):
     def file_system(self, device: int) -> str:
         """Return a name that those devices of the cluster share which share their room. Blocks."""
 
+    def trash_bytes(self, device: int) -> int:
+        """Return how much space a local device's trash would give up for new data."""
+
     async def locate(self, device: int, name: bytes) -> tuple[str, int] | None:
         """Return the file, below a local device's folder, and offset where a payload should be."""
 

@@ -18,7 +18,7 @@ from atoll.master_secrets import MasterSecrets
 from atoll.roles import RoleContext
 from atoll.status import MEASURES
 from atoll.ticking import rest
-from atoll.world import DiskError, ExhaustedError, FileFeature, World
+from atoll.world import DiskError, ExhaustedError, FileFeature, World, wall_s
 from atoll.world.media import describe_disk
 from storage.data_folder import StorageFolder
 from storage.device.events import has_events
@@ -37,11 +37,14 @@ from storage.metrics import (
     DEVICE_SIZE,
     OUTBOX_ENTRIES,
     QUARANTINED,
+    TRASH_BYTES,
+    TRASH_RESTORES,
 )
 from storage.model.activity import DEVICE_RATES
 from storage.model.features import GROWING_INDEXES, PACKS, TRASH
 from storage.model.index import Index, IndexCorruptedError, IndexFailedError, OpenIndex
 from storage.model.latency import DISK_TIMES
+from storage.model.trash import read_totals
 from storage.settings import StorageSettings
 from storage.writer.index_space import IndexSpace
 from storage.writer.leftover_sweep import LeftoverSweep
@@ -57,6 +60,7 @@ QUICK_COMMIT_S = 0.02
 """Above the sync time of a busy disk, because a thread adds wake-ups to each commit."""
 WATCH_INTERVAL_S = 0.5
 RECORD_INTERVAL_S = 5.0
+RESTORE_ALERT_S = 86400
 log = get_logger()
 
 
@@ -205,7 +209,7 @@ async def _serve(
         }
         context.metrics.gauge(DEVICE_FILLING)[number] = int(not facts["is_filled"])
         try:
-            measured = _measure(index) | upkeep.status()
+            measured = _measure(index) | upkeep.status() | _report_trash(context, index)
             owed[number] = float(measured["outbox"])
             facts |= {} if index_space is None else index_space.report(context)
             return {**facts, **_report_space(context, folder, index, writer), **measured}
@@ -245,6 +249,17 @@ def _measure(index: Index) -> dict[str, int]:
             if not has_events(snapshot):
                 return measured | {"events": 0}  # a drain waits for this
     return measured
+
+
+def _report_trash(context: RoleContext, index: Index) -> dict[str, int]:
+    """Set the gauges of the device's trash, and return the same for `atoll status`."""
+    with index.snapshot() as snapshot:
+        totals = read_totals(snapshot)
+    is_recent = wall_s(context.world.clock) < totals.restored_s + RESTORE_ALERT_S
+    restores = totals.restored if is_recent else 0
+    for metric, value in ((TRASH_BYTES, totals.size_bytes), (TRASH_RESTORES, restores)):
+        context.metrics.gauge(metric)[(str(context.index),)] = value
+    return {"trash_bytes": totals.size_bytes, "trash_restores": restores}
 
 
 def _manage_space(

@@ -38,6 +38,8 @@ REPORT_DEADLINE_S = 5.0
 HANDOFFS_MAX = 64
 _Work = Callable[[int], Awaitable[object]]
 _Explain = Callable[[], Awaitable[Exception]]
+RestoreFragments = Callable[[int, bytes, bytes], Awaitable[bool]]
+"""See `storage.proxy.trash.restorer.Restorer.restore_fragments`."""
 _DEGRADED = Branch("fragments: read without one of them, decoded in line")
 _NEARER = Branch("fragments: a piece was computed from nearer ones, although none is lost")
 _LATE = Branch("fragments: a device took too long, and was left aside")
@@ -418,11 +420,17 @@ class OpenFragmented:
         voters: the devices.
     """
 
-    __slots__ = ("_name", "_reader", "_record", "_voters")
+    __slots__ = ("_name", "_reader", "_record", "_restore", "_voters")
 
     def __init__(
-        self, reader: FragmentReader, record: ObjectRecord, name: Name, voters: Voters
+        self,
+        reader: FragmentReader,
+        record: ObjectRecord,
+        name: Name,
+        voters: Voters,
+        restore: RestoreFragments | None,
     ) -> None:
+        self._restore = restore
         self._reader = reader
         self._record = record
         self._name = name
@@ -430,7 +438,10 @@ class OpenFragmented:
 
     async def __aenter__(self) -> FragmentedPayload:
         try:
-            await self._reader.open()
+            try:
+                await self._reader.open()
+            except TooFewFragmentsError:
+                await self._open_from_trash()
         except BaseException as error:
             self._reader.close()
             if isinstance(error, TooFewFragmentsError):
@@ -440,6 +451,14 @@ class OpenFragmented:
 
     async def __aexit__(self, *_: object) -> None:
         self._reader.close()
+
+    async def _open_from_trash(self) -> None:
+        error, name = await self._explain(), self._name
+        if self._restore is None or isinstance(error, ObjectMissingError):
+            raise error
+        await self._restore(name.policy, name.hash, self._record.payload_id)
+        self._reader.retry_lost()
+        await self._reader.open()
 
     async def _explain(self) -> Exception:
         """Return the error to raise if too few fragments can be read."""

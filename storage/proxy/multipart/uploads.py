@@ -353,6 +353,11 @@ def _marker(query: UploadQuery) -> str:
     return query.key_marker + SEPARATOR + _PAST_IDS
 
 
+def bucket_id_of(record: ObjectRecord) -> bytes:
+    """Return the id of the bucket in which the upload with this record began."""
+    return _from_record(record).bucket_id
+
+
 def _to_attributes(upload: Upload) -> Attributes:
     content_type, metadata, system = upload.attributes
     fields = {

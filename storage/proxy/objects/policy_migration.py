@@ -126,7 +126,7 @@ class NameMigration:
             is_listed = len(here) > 1 or container.versioned_since != ZERO
             try:
                 for record in lacking:
-                    if not await self._copy(old, new, record, spend, is_listed=is_listed):
+                    if not await self.copy(old, new, record, spend, is_listed=is_listed):
                         lost.add(record.write_id)
             except ObjectMissingError:
                 continue  # the object was replaced while it was copied
@@ -177,7 +177,7 @@ class NameMigration:
             name.voters, lambda replica: replica.read(reads.RECORDS, prefix), everyone=True
         )
 
-    async def _copy(
+    async def copy(
         self, old: Name, new: Target, record: ObjectRecord, spend: Spend | None, *, is_listed: bool
     ) -> bool:
         """Copy a record with its payload; return whether the payload could be read."""

@@ -11,7 +11,7 @@ from storage.model.object import ObjectRecord
 from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.name import Name
 from storage.proxy.engine import OpenedPayload
-from storage.proxy.erasure.reading import FragmentReader, OpenFragmented
+from storage.proxy.erasure.reading import FragmentReader, OpenFragmented, RestoreFragments
 from storage.proxy.erasure.striping import Striping
 from storage.proxy.payloads.cache import PayloadCache
 from storage.proxy.payloads.copies import Copies, Spread
@@ -32,10 +32,12 @@ class StoredPayloads:
     Attributes:
         intakes: takes in new payloads.
         cache: memcached; usually there is none.
+        restore: looks for missing fragments in the trash.
     """
 
     def __init__(self, context: EngineContext, uses_packs: Callable[[], bool] = bool) -> None:
         self._uses_packs = uses_packs
+        self.restore: RestoreFragments | None = None
         self._collected_bytes = 0
         self._context = context
         self._placement = context.placement
@@ -118,7 +120,7 @@ class StoredPayloads:
             fragments,
             fragments.layout(record.stored_size_bytes),
         )
-        return OpenFragmented(reader, record, name, self._voters)
+        return OpenFragmented(reader, record, name, self._voters, self.restore)
 
 
 OpenStored = OpenPayload | OpenFragmented

@@ -14,12 +14,13 @@ from atoll.branch import Branch
 from storage.model.container import ContainerRecord
 from storage.model.errors import ObjectMissingError, PayloadLostError, UnavailableError
 from storage.model.object import TIER, ObjectRecord, is_same_payload
-from storage.model.tiers import tier_object_of
+from storage.model.tiers import TierObject, tier_object_of
 from storage.placement.voters import Placement
 from storage.proxy.engine import OpenedPayload, Payload
 from storage.proxy.listings.containers import Containers
 from storage.proxy.objects.objects import Objects
 from storage.proxy.payloads.reading import InlinePayload
+from storage.proxy.segments import Restore
 
 Found = tuple[ObjectRecord, OpenedPayload]
 _GONE: Final = (ObjectMissingError, PayloadLostError, UnavailableError, FileNotFoundError)
@@ -29,7 +30,10 @@ _FOLLOWED = Branch("tier: a reader followed a payload to another storage policy"
 class TierReader:
     """Opens the stored payloads of objects, in whichever storage policy they are."""
 
-    def __init__(self, placement: Placement, containers: Containers, objects: Objects) -> None:
+    def __init__(
+        self, placement: Placement, containers: Containers, objects: Objects, restore: Restore
+    ) -> None:
+        self._restore = restore
         self._placement = placement
         self._containers = containers
         self._objects = objects
@@ -64,11 +68,17 @@ class TierReader:
             return record, own
         if target.policy not in self._placement.policies:
             raise UnavailableError(f"this node has not received storage policy {target.policy} yet")
-        tier = await self._containers.find(record.account, target.container)
-        found = None if tier is None else await self._objects.find_with_payload(tier, target.name)
+        found = await self._find(record.account, target)
+        if found is None:
+            await self._restore(record.account, target.container, target.name)
+            found = await self._find(record.account, target)
         if found is None:
             raise PayloadLostError(f"{record.name}: storage policy {target.policy} has no payload")
         return found
+
+    async def _find(self, account: str, target: TierObject) -> Found | None:
+        tier = await self._containers.find(account, target.container)
+        return None if tier is None else await self._objects.find_with_payload(tier, target.name)
 
     async def follow(self, container: ContainerRecord, record: ObjectRecord) -> Found | None:
         """Return a version as it is now, if its payload has moved; None if it has not.

@@ -8,14 +8,14 @@ reads the records, and new rows are written from them, newer than any before.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Awaitable, Callable, Iterable
 
 import trio
 
 from atoll.branch import Branch
 from storage.model.container import ContainerRecord
 from storage.model.errors import UnavailableError
-from storage.model.timestamp import Timestamp
+from storage.model.timestamp import ZERO, Timestamp
 from storage.proxy.agreement.ballots import OutvotedError
 from storage.proxy.registers.records import Records
 
@@ -23,9 +23,17 @@ _RELISTED = Branch("rows: a name was listed anew, as its records have it")
 
 
 class ListingRepair:
-    """Writes the rows of names again."""
+    """Writes the rows of names again.
 
-    def __init__(self, records: Records) -> None:
+    Args:
+        restore: looks for a name's hash in the trash. It is called before a row without a record
+            is removed, because that row is the only sign that the record is needed.
+    """
+
+    def __init__(
+        self, records: Records, restore: Callable[[bytes], Awaitable[bool]] | None = None
+    ) -> None:
+        self._restore = restore
         self._clock = records.context.clock
         self._registers = records.registers
         self._writes = records.writes
@@ -54,11 +62,17 @@ class ListingRepair:
         _RELISTED.reached()
         self._clock.observe(newest)
         target = self._writes.target(container, name)
+        versions = set(versions)
+        expected = versions if container.versioned_since != ZERO else set()
         for attempt in range(self._attempts_max):
             began = trio.current_time()
             ballot = await self._ballots.prepare(target.name.prefix, target.name.voters)
             try:
                 records = await self._registers.records(target.name, ballot)
+                is_missing = not records or expected.difference(one.created for one in records)
+                if is_missing and self._restore is not None:
+                    await self._restore(target.name.hash)
+                    records = await self._registers.records(target.name, ballot)
             except OutvotedError:
                 await self._ballots.pause(attempt, began)
                 continue

@@ -14,7 +14,7 @@ reader leads a round of its own (`storage.proxy.agreement.ballots`).
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 
@@ -32,7 +32,7 @@ from storage.model.object import (
     outranks,
 )
 from storage.model.timestamp import ZERO, Timestamp
-from storage.model.versions import Sight, Standing
+from storage.model.versions import IN_TRASH, Sight, Standing
 from storage.proxy.agreement.ballots import Ballot, Ballots, OutvotedError
 from storage.proxy.agreement.batching import Batching
 from storage.proxy.agreement.context import EngineContext
@@ -63,11 +63,17 @@ _LED = Branch("object: a reader led a round to finish what another one kept from
 
 
 class Registers:
-    """The records of all names."""
+    """The records of all names.
+
+    Attributes:
+        restore: is called with a name's hash and voters before the name counts as absent, if one
+            of them has it in its trash.
+    """
 
     def __init__(
         self, context: EngineContext, rows: Rows, ballots: Ballots, read_repair: ReadRepair
     ) -> None:
+        self.restore: Callable[[bytes, Collection[int]], Awaitable[bool]] | None = None
         self._rows = rows
         self._read_repair = read_repair
         self._voters = context.voters
@@ -83,12 +89,12 @@ class Registers:
             UnavailableError: too few replicas answer, or accept a record that only some hold.
             MovedError: the name moved to another storage policy. The methods below raise this too.
         """
-        if len(name.voters) > 1:
-            return (await self.standing(name)).head
-        prefix = name.prefix
-        record = await self._voters.look_up(name.voters[0], reads.NEWEST, prefix)
-        _see_here(record)
-        return record
+        if len(name.voters) == 1:
+            standing = await self._voters.look_up(name.voters[0], reads.STANDING, name.prefix)
+            if standing.marks != IN_TRASH:
+                _see_here(standing.head)
+                return standing.head
+        return (await self.standing(name)).head
 
     async def current_with_payload(self, name: Name) -> tuple[ObjectRecord | None, bytes | None]:
         """Return the record as `current` does, and its payload if that costs nothing extra."""
@@ -97,9 +103,10 @@ class Registers:
             standing, payload = await self._voters.look_up(
                 name.voters[0], reads.STANDING_WITH_PAYLOAD, prefix
             )
-            _see_here(standing.head)
-            return standing.head, payload
-        if (answer := await self._with_payloads.read(name.voters, prefix)) is not None:
+            if standing.marks != IN_TRASH:
+                _see_here(standing.head)
+                return standing.head, payload
+        elif (answer := await self._with_payloads.read(name.voters, prefix)) is not None:
             _see_here(answer[0].head)
             return answer[0].head, answer[1]
         asked: list[int] = []  # only the first one asked, the nearest, sends a payload
@@ -194,7 +201,12 @@ class Registers:
             standing = next(iter(found.values()))
             _see_here(standing.head)
             return standing
+        await self._restore(name, list(found.values()))
         return (await self._agree(name, NULL_VERSION)).standing
+
+    async def _restore(self, name: Name, standings: Sequence[Standing]) -> None:
+        if self.restore is not None and any(one.marks == IN_TRASH for one in standings):
+            await self.restore(name.hash, name.voters)
 
     async def version(self, name: Name, version_id: bytes) -> ObjectRecord | None:
         """Return a version that a majority holds, even if it is a tombstone, or None.
@@ -235,6 +247,7 @@ class Registers:
             sight = next(iter(found.values()))
             _see_here(sight.standing.head)
             return sight
+        await self._restore(name, [one.standing for one in found.values()])
         if ballot is None:
             return await self._agree(name, version_id)
         return _seen(await self._compare(name, version_id, ballot), version_id)
@@ -528,12 +541,12 @@ def _agreed(
             return None
         if other[1] is not None:
             best = other
-    return best
+    return None if best[0].marks == IN_TRASH else best
 
 
 def _stand_alike(standings: Sequence[Standing]) -> bool:
     first, *others = standings
-    return all(_stands_like(first, other) for other in others)
+    return first.marks != IN_TRASH and all(_stands_like(first, other) for other in others)
 
 
 def _stands_like(one: Standing, other: Standing) -> bool:

@@ -264,6 +264,10 @@ class Process:
         """Return the name of a disk."""
         return str(device)
 
+    def trash_bytes(self, device: int) -> int:
+        """Return 0: the model of the store has no trash."""
+        return 0
+
     async def locate(self, device: int, name: bytes) -> tuple[str, int] | None:
         """Return None: the model of the store has no files."""
         return None

@@ -13,7 +13,9 @@ from atoll.world import World
 from atoll.world.moment import moment
 from native.connection import NativeStream
 from ring import Device, Ring
+from storage.model.index import IndexFailedError
 from storage.model.reserved import VOLUME_SEGMENTS, VOLUMES
+from storage.model.trash import read_totals
 from storage.node.node import Node
 from storage.placement.node_file import rpc_address
 from storage.placement.rings_file import Stage
@@ -93,6 +95,14 @@ class NodeCluster:
             return site.device in self.folders().keys() - self.hanging()
         known = self._node.peers.known.get(site.node)
         return known is not None and site.device in known.devices and site.node in self._links.up()
+
+    def trash_bytes(self, device: int) -> int:
+        """Return how much space a local device's trash would give up for new data."""
+        try:
+            with self._node.devices[device].index.snapshot() as snapshot:
+                return read_totals(snapshot).size_bytes
+        except (KeyError, IndexFailedError):
+            return 0
 
     async def locate(self, device: int, name: bytes) -> tuple[str, int] | None:
         """Return the file below a local device's folder that has a payload, and the offset."""

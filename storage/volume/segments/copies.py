@@ -247,7 +247,7 @@ class Copies:
             if cluster.is_sound(Site(cluster.node, number)):
                 with suppress(*ERRORS):
                     name = await files.work.read(cluster.file_system, number)
-                    size = await files.free_bytes()
+                    size = await files.free_bytes() + cluster.trash_bytes(number)
                     free.append((name, max(0, size // segment_bytes - MARGIN) * segment_bytes))
                     exact += struct.pack("<Q", max(0, size - OVERWRITE_MARGIN * segment_bytes))
         return Reply(free, exact)

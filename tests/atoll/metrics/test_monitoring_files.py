@@ -46,6 +46,7 @@ CONDITIONS = {
         'atoll_offsite_schedules{state="ok"}': (3, 2),
         'atoll_offsite_schedules{state="late"}': (0, 1),
     },
+    "AtollRestoredFromTrash": {"atoll_trash_restores": (0, 1)},
     "AtollProcessCrashing": {"atoll_role_deaths_total": (0, 1)},
     "AtollProcessDown": {"atoll_role_running": (1, 0)},
     "AtollRepairHeld": {'atoll_repair_held{guard="no_spare"}': (0, 1)},

@@ -61,6 +61,7 @@ def summary(reasons):
         ({"is_in_maintenance": True}, {}, WARNING, ["maintenance"]),
         ({"clock_ahead_s": -6}, {}, WARNING, ["clock"]),
         ({}, {"state": "filling"}, WARNING, ["device_filling"]),
+        ({}, {"trash_restores": 1}, WARNING, ["trash_restored"]),
         ({}, {"is_nearly_full": True}, WARNING, ["device_nearly_full"]),
         ({}, {"is_nearly_full": True, "is_full": True}, CRITICAL, ["device_full"]),
     ],

@@ -69,7 +69,7 @@ async def step(env: Moving, container: ContainerRecord, kind: str, how: Any, num
     if kind == "copy":  # as a keeper that died left it
         writes = migration._writes
         old, new = writes.name(container, "o"), writes.target(container.moved, "o")
-        await migration._copy(old, new, chosen, None, is_listed=True)
+        await migration.copy(old, new, chosen, None, is_listed=True)
     elif kind == "amend":
         await store.amend_object(container, "o", lambda _: BLUE, chosen.version_id)
     else:

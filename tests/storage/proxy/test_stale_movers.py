@@ -135,7 +135,7 @@ async def test_a_late_copy_does_not_separate_an_amended_record_from_its_payload(
         old, new = writes.name(container, "o"), writes.target(container.moved, "o")
         amend = partial(env.store.amend_object, container, "o", lambda _: PLAIN)
         async with paused(amend, writes, "send"):
-            await migration._copy(old, new, record, None, is_listed=False)
+            await migration.copy(old, new, record, None, is_listed=False)
         await trio.sleep(1)
         assert await env.get("o") == DATA
 

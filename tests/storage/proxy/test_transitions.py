@@ -85,7 +85,7 @@ async def test_a_reader_whose_file_vanishes_continues_at_its_offset(env):
             await store.transitions.move(container, record, "GLACIER", COLD)
             raise FileNotFoundError
 
-    reader = TierReader(env.memory.placement, store.containers, store.objects)
+    reader = TierReader(env.memory.placement, store.containers, store.objects, store.restore)
     async with reader.open(container, record, nullcontext(Vanishing())) as payload:
         assert b"".join([bytes(one) async for one in payload.read(7, 99_999)]) == BIG[7:99_999]
 

@@ -13,6 +13,9 @@ from storage.device.pack_appender import PackAppender
 from storage.device.pack_index import NAMES, PREFIXES, TABLE
 from storage.device.payload import build_image
 from storage.model.fragments import FRAGMENT_VERSION, Fragment
+from storage.model.mutation import TrashObject
+from storage.model.trash import ORDER, TOTALS, read_totals
+from storage.model.versions import newest
 from storage.salvage import packs
 from storage.salvage_cli import device_group
 from storage.writer.writer import Writer
@@ -74,6 +77,24 @@ def test_lost_places_cost_no_object(device, prefixes):
     assert served(device) == list(BODIES.values())
     assert extracted(device) == {}
     assert run(device).exit_code == 0
+
+
+def test_the_trash_keeps_its_payloads_and_still_expires(device):
+    name_hash, limits = Samples.name_hash("name-2"), {"reclaim_age_s": 60, "reserve_bytes": 0}
+    with opened(device) as index:
+        with index.snapshot() as view:
+            record = newest(view, bytes(2) + name_hash)
+        writer = Writer(index, device.payloads, **limits)
+        writer.trash.is_enabled = True
+        writer.apply([[TrashObject(0, name_hash, record.write_id, record.changed)]])
+    rot(device, TABLE, (NAMES, ORDER, TOTALS))
+    assert run(device).exit_code == 3
+    assert (served(device), extracted(device)) == (list(BODIES.values()), {})
+    with opened(device) as index:
+        with index.snapshot() as view:
+            assert read_totals(view).size_bytes == record.size_bytes
+        assert Writer(index, device.payloads, **limits).expiry.step()
+    assert BODIES["name-2"] not in served(device)
 
 
 def test_the_payload_of_a_lost_record_is_extracted(device):

@@ -1,0 +1,94 @@
+"""Checks that what is in the trash is garbage, so that a mistake is undone before it expires.
+
+Each entry is checked soon after its deletion. It is checked again later, because the record that
+needs it may still have been on its way.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from storage.duties.duty import Duty
+from storage.model.errors import StoreError
+from storage.model.features import TRASH
+from storage.placement.epochs import Epochs
+from storage.proxy.store import Store
+from storage.replica import reads
+from storage.replica.interface import Replica, ReplicaFailedError
+
+REVIEW_INTERVAL_S: Final = 5.0
+PASSES_PER_AGE: Final = 3
+DEPTH_MAX: Final = 3
+"""A restore can make other entries needed: an object its parts, and those their tier objects."""
+RETRY_S: Final = 60.0
+
+
+class TrashReview:
+    """Reviews the trash of some devices.
+
+    Args:
+        age_s: how long the trash keeps an entry.
+    """
+
+    def __init__(
+        self, store: Store, replicas: Iterable[Replica], epochs: Epochs, duty: Duty, age_s: float
+    ) -> None:
+        self._store = store
+        self._replicas = list(replicas)
+        self._epochs = epochs
+        self._duty = duty
+        self._clock = store.world.clock
+        self._pass_interval_s = age_s / PASSES_PER_AGE
+        self._next_pass_s = self._clock.monotonic_s() + self._pass_interval_s
+        # For each device, the last sequence number that was checked once, and that of a later pass.
+        self._checked = dict.fromkeys(self._replicas, 0)
+        self._rechecked: dict[Replica, int] = {}
+        self._restored = 0
+
+    async def run_once(self) -> int:
+        """Check the next pages; return the number of restores. On cancel: some are checked."""
+        self._restored, now_s = 0, self._clock.monotonic_s()
+        # A ring change trashes all that it moves, and must not wait for this work.
+        if self._store.records.context.placement.is_changing:
+            return 0
+        if now_s >= self._next_pass_s and not self._rechecked:
+            self._next_pass_s = now_s + self._pass_interval_s
+            self._rechecked = dict.fromkeys(self._replicas, 0)
+        for replica in self._replicas:
+            await self._check_page(replica, self._checked)
+            if replica in self._rechecked and not await self._check_page(replica, self._rechecked):
+                del self._rechecked[replica]
+        if self._restored:
+            self._next_pass_s = now_s  # see `DEPTH_MAX`
+        return self._restored
+
+    async def run_whole(self) -> int:
+        """Check all entries; return the number of restores."""
+        self._restored = 0
+        for _ in range(DEPTH_MAX):
+            restored, cursors = self._restored, dict.fromkeys(self._replicas, 0)
+            for replica in self._replicas:
+                while await self._check_page(replica, cursors):
+                    pass
+            if self._restored == restored:
+                break
+        return self._restored
+
+    async def _check_page(self, replica: Replica, cursors: dict[Replica, int]) -> bool:
+        """Return whether there were any entries."""
+        if not self._store.features.is_active(TRASH):
+            return False
+        try:
+            entries = await replica.read(reads.TRASH_PAGE, cursors[replica])
+        except ReplicaFailedError:
+            return False
+        for entry in entries:
+            cursors[replica] = entry.sequence  # first, so that no entry can block the others
+            try:
+                with self._epochs.request():
+                    self._restored += await self._store.trash.review(entry)
+            except StoreError:  # an outage, which other checks report
+                self._next_pass_s = min(self._next_pass_s, self._clock.monotonic_s() + RETRY_S)
+            await self._duty.spend(0)
+        return bool(entries)

@@ -1,0 +1,1 @@
+"""Restores what the store deleted as garbage, but still needs."""
