@@ -1,0 +1,154 @@
+"""Deletion bugs of earlier releases, which `test_cluster_trash.py` plants in real processes.
+
+Each removes a check, and adds the stall or fault that makes it matter for one bucket. The test and
+the processes signal to each other through files.
+"""
+
+import os
+from contextlib import ExitStack, asynccontextmanager, suppress
+from contextvars import ContextVar
+from pathlib import Path
+
+import trio
+from storage.proxy.garbage import OrphanCollector
+
+from storage.fleet.container_mover import ContainerMover
+from storage.model import waiting_list
+from storage.model.errors import OutcomeUnknownError
+from storage.proxy import hidden_containers
+from storage.proxy.multipart.multipart import Multipart
+from storage.proxy.multipart.part_reclaim import PartReclaimer
+from storage.proxy.objects.policy_migration import NameMigration
+from storage.proxy.objects.tier_objects import TierObjects
+from storage.proxy.registers.writes import Writes
+from storage.reaper import reaper
+from storage.s3 import buckets
+from storage.simulation.patches import Patch
+
+SIGNALS = Path(os.environ["SIGNALS"])
+planted = ExitStack()
+
+
+def replaces(owner, name):
+    return lambda function: planted.enter_context(Patch(owner, name, function).applied())
+
+
+def is_set(signal):
+    return (SIGNALS / signal).exists()
+
+
+def set_once(signal):
+    with suppress(FileExistsError):
+        (SIGNALS / signal).mkdir()
+        return True
+    return False
+
+
+async def stall(name):
+    set_once(f"{name} stalled")
+    while not is_set(f"{name} resumed"):  # noqa: ASYNC110 - another process sets it
+        await trio.sleep(0.1)
+
+
+# An overtaken mover clears the old policy after the bucket has moved back.
+
+overtaken = []
+
+
+@replaces(NameMigration, "confirm_stage")
+async def confirm_nothing(real, *_):
+    pass
+
+
+@replaces(ContainerMover, "_clear")
+async def remember_stage(real, mover, container):
+    if container.name == "mover" and set_once("mover stalled"):
+        overtaken.append(container)
+    await real(mover, container)
+
+
+@replaces(ContainerMover, "run_once")
+async def resume_overtaken(real, mover):
+    if overtaken and is_set("mover resumed"):
+        await mover._clear(overtaken.pop())
+        set_once("mover done")
+    await real(mover)
+
+
+# A reaper does not confirm that its account is still deleted.
+
+
+@replaces(reaper, "_is_deleted")
+async def trust_one_device(real, *_):
+    return True
+
+
+@replaces(reaper, "_reap_container")
+async def reap_late(real, store, account, container):
+    if container.name == "reaper" and set_once("reaper stalled"):
+        await stall("reaper")
+        await real(store, account, container)
+        set_once("reaper done")
+    return 0
+
+
+# An abort relies on the listing, which lacks the object of a completion that failed.
+
+
+@replaces(Multipart, "_finish")
+async def fail_after_storing(real, multipart, bucket, *rest, **options):
+    if bucket.name == "abort":
+        raise OutcomeUnknownError("the record is stored, but its rows are not")
+    return await real(multipart, bucket, *rest, **options)
+
+
+@replaces(PartReclaimer, "_versions")
+async def miss_unlisted(real, reclaimer, bucket, key):
+    return [] if bucket.name == "abort" else await real(reclaimer, bucket, key)
+
+
+# A writer points to a tier object although it stalled for so long that the sweeper took it.
+
+
+@replaces(TierObjects, "committing")
+@asynccontextmanager
+async def commit_after_sweep(real, tiers, account, target, *rest):
+    if target.owner_container == "tier":
+        await tiers.reclaim(account, target)
+    async with real(tiers, account, target, *rest):
+        yield
+
+
+# DeleteBucket purges the hidden containers by name, whichever bucket has them by then.
+
+is_purging = ContextVar("is_purging", default=False)
+
+
+@replaces(buckets, "purge_bucket")
+async def purge_by_name(real, engine, bucket):
+    await stall("purge")
+    token = is_purging.set(True)
+    await real(engine, await engine.container(bucket.account, bucket.name))
+    is_purging.reset(token)
+
+
+@replaces(hidden_containers, "find_owner")
+async def find_no_owner(real, *arguments):
+    return None if is_purging.get() else await real(*arguments)
+
+
+# A keeper whose clock is two hours ahead takes a running upload's fragments for orphans.
+
+waiting_list.WAITS_PER_AGE = 10**6
+
+
+@replaces(OrphanCollector, "is_abandoned")
+def trust_fast_clock(real, *arguments):
+    return (is_set("clock stalled") and not is_set("clock resumed")) or real(*arguments)
+
+
+@replaces(Writes, "send")
+async def send_late(real, writes, target, *rest, **options):
+    if target.container.name == "clock":
+        await stall("clock")
+    await real(writes, target, *rest, **options)
