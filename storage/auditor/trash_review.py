@@ -9,9 +9,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from atoll.ticking import rest
 from storage.duties.duty import Duty
 from storage.model.errors import StoreError
 from storage.model.features import TRASH
+from storage.node.node import Node
 from storage.placement.epochs import Epochs
 from storage.proxy.store import Store
 from storage.replica import reads
@@ -92,3 +94,12 @@ class TrashReview:
                 self._next_pass_s = min(self._next_pass_s, self._clock.monotonic_s() + RETRY_S)
             await self._duty.spend(0)
         return bool(entries)
+
+
+async def review_trash(node: Node, duty: Duty, age_s: float) -> None:
+    """Review the trash of a node's devices until cancelled."""
+    replicas = [device.replica for device in node.devices.values()]
+    review = TrashReview(node.store, replicas, node.epochs, duty, age_s)
+    while True:
+        await rest(REVIEW_INTERVAL_S)
+        await review.run_once()

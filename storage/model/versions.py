@@ -133,7 +133,7 @@ def newest(snapshot: Snapshot, prefix: bytes) -> ObjectRecord | None:
     return None
 
 
-def read_standing(snapshot: Snapshot, prefix: bytes, sees_trash: bool = True) -> Standing:
+def read_standing(snapshot: Snapshot, prefix: bytes, *, sees_trash: bool = True) -> Standing:
     """Return the standing of a name; takes one seek if nothing was deleted.
 
     Args:

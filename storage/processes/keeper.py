@@ -25,6 +25,7 @@ from storage.auditor.dates import AuditAges
 from storage.auditor.duty import AuditDuty
 from storage.auditor.listing_audit import audit_listings
 from storage.auditor.row_check import WrongRow
+from storage.auditor.trash_review import review_trash
 from storage.data_folder import StorageFolder
 from storage.device.probe import fail_deadly
 from storage.duties.budget import Budget
@@ -310,6 +311,8 @@ class Keeper:
         yield "sharder", self.shard_containers
         yield "auditor", self.audit
         yield "auditor", self.audit_listings
+        trash_age_s = self._settings.trash_age_s
+        yield "auditor", partial(review_trash, self._node, self.duties["auditor"], trash_age_s)
         yield "reconstructor", self.reconstruct
         if self._node.identity.address or len(self._node.devices) > 1:
             yield "replicator", self.replicate

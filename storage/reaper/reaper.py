@@ -56,6 +56,8 @@ async def _reap_container(store: Store, account: AccountRecord, container: Conta
         if entry.row is not None:
             version = ListedObject(container, entry.name, entry.version, entry.row.timestamp)
             reaped += await _reap_object(store, version, proof)
+    if reaped:
+        return reaped  # until the next round, objects can be restored from the trash into it
     with suppress(ContainerNotEmptyError, ContainerMovingError):
         reaped += await store.collector.collect([EmptyContainer(container)], proof)
     return reaped

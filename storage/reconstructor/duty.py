@@ -70,6 +70,7 @@ class ReconstructionDuty:
             deadline_s=settings.write_deadline_s,
             pace=duty,
             epochs=node.epochs,
+            restore=node.store.trash.restore_fragments,
         )
         replicas = {number: device.replica for number, device in node.devices.items()}
         self._reconstructor = Reconstructor(

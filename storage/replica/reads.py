@@ -282,7 +282,7 @@ _FRAGMENTS = many(named(Fragment))
 NEWEST = Read("newest", newest, (plain,), _MAYBE_OBJECT)
 """The newest visible version of a name."""
 
-STANDING = Read("standing", read_standing, (plain,), _STANDING)
+STANDING: Read[Standing, bytes] = Read("standing", read_standing, (plain,), _STANDING)
 """The state of a name, on which replicas must agree before it may be used."""
 
 STANDING_WITH_PAYLOAD = Read(

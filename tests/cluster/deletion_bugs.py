@@ -10,12 +10,12 @@ from contextvars import ContextVar
 from pathlib import Path
 
 import trio
-from storage.proxy.garbage import OrphanCollector
 
 from storage.fleet.container_mover import ContainerMover
 from storage.model import waiting_list
 from storage.model.errors import OutcomeUnknownError
 from storage.proxy import hidden_containers
+from storage.proxy.garbage import HiddenObject, OrphanCollector
 from storage.proxy.multipart.multipart import Multipart
 from storage.proxy.multipart.part_reclaim import PartReclaimer
 from storage.proxy.objects.policy_migration import NameMigration
@@ -46,7 +46,7 @@ def set_once(signal):
 
 async def stall(name):
     set_once(f"{name} stalled")
-    while not is_set(f"{name} resumed"):  # noqa: ASYNC110 - another process sets it
+    while not is_set(f"{name} resumed"):
         await trio.sleep(0.1)
 
 
@@ -95,11 +95,12 @@ async def reap_late(real, store, account, container):
 # An abort relies on the listing, which lacks the object of a completion that failed.
 
 
-@replaces(Multipart, "_finish")
+@replaces(Multipart, "_put")
 async def fail_after_storing(real, multipart, bucket, *rest, **options):
+    record = await real(multipart, bucket, *rest, **options)
     if bucket.name == "abort":
         raise OutcomeUnknownError("the record is stored, but its rows are not")
-    return await real(multipart, bucket, *rest, **options)
+    return record
 
 
 @replaces(PartReclaimer, "_versions")
@@ -114,7 +115,8 @@ async def miss_unlisted(real, reclaimer, bucket, key):
 @asynccontextmanager
 async def commit_after_sweep(real, tiers, account, target, *rest):
     if target.owner_container == "tier":
-        await tiers.reclaim(account, target)
+        candidate = HiddenObject(await tiers.container(account, target), target.name, None)
+        await tiers._collector.collect([candidate], lambda: tiers.is_unused(account, target))
     async with real(tiers, account, target, *rest):
         yield
 

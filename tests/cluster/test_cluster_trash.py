@@ -3,6 +3,7 @@
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import pytest
 from botocore.exceptions import ClientError
@@ -27,12 +28,12 @@ LARGE = OBJECTS["3000000"]
 
 
 class BuggyCluster(RunningCloud):
-    def __init__(self, folder):
+    def __init__(self, folder, signals):
         super().__init__(folder / "data")
         (folder / "sitecustomize.py").write_text("import tests.cluster.deletion_bugs")
         path = f"{folder}:{Path(__file__).parents[2]}"
-        self._environment |= {"PYTHONPATH": path, "SIGNALS": str(folder), "ATOLL_INTERPRETED": "1"}
-        self.is_forked, self.signals = False, folder
+        self.is_forked, self.signals = False, signals
+        self._environment |= {"PYTHONPATH": path, "SIGNALS": str(signals), "ATOLL_INTERPRETED": "1"}
         self.nodes = [RunningNode(self, index) for index in range(3)]
 
     def total(self, fact):
@@ -57,8 +58,15 @@ class BuggyCluster(RunningCloud):
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory):
-    cluster = BuggyCluster(tmp_path_factory.mktemp("trash"))
+def signals():
+    with TemporaryDirectory() as folder:
+        Path(folder).chmod(0o1777)  # a cluster that root starts runs as another user
+        yield Path(folder)
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory, signals):
+    cluster = BuggyCluster(tmp_path_factory.mktemp("trash"), signals)
     try:
         cluster.start(*FLAGS)
         for node in cluster.nodes:
@@ -181,10 +189,13 @@ def test_a_slow_writer_points_to_a_swept_tier_object(s3, check):
 
 def test_a_slow_reaper_empties_an_account_that_was_created_again(cluster, s3, check):
     s3.create_bucket(Bucket="reaper")
+    for users in cluster.folder.root.rglob("users.toml"):
+        users.write_text(users.read_text().replace('["admin"', '["reseller_admin", "admin"'))
+    cluster.run("reload")
     with SwiftClient(cluster.nodes[2]) as swift:
-        assert swift.delete("").status == 204
+        wait_for(lambda: swift.delete("").status == 204)
         with cluster.stalled("reaper"):
-            assert swift.put("").status in (201, 202)
+            assert swift.put("/reaper").status in (201, 202)
             put_all(s3, "reaper")
     cluster.await_signal("reaper done")
     check("reaper", OBJECTS)

@@ -28,6 +28,7 @@ CALLERS = {
     "inferred": {},
     "collector.release": {
         "proxy/erasure/repair.py": "the fragments of a replaced record",
+        "proxy/trash/restorer.py": "a restored record returns to the trash of its former policy",
         "proxy/multipart/parts.py": "parts that a client deleted or replaced",
         "proxy/objects/tier_objects.py": "the tier object of a replaced or refused record",
     },

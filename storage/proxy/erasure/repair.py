@@ -37,7 +37,7 @@ from storage.placement.voters import Placement
 from storage.proxy.agreement.name import Name
 from storage.proxy.agreement.quorum import majority
 from storage.proxy.agreement.voters import Voters
-from storage.proxy.erasure.reading import FragmentReader, TooFewFragmentsError
+from storage.proxy.erasure.reading import FragmentReader, RestoreFragments, TooFewFragmentsError
 from storage.proxy.garbage import DeviceFragments, OrphanCollector
 from storage.proxy.payloads.fanout import FAILURES
 from storage.replica import reads
@@ -90,6 +90,7 @@ class Repairs:
         deadline_s: for a device's answer to a write.
         pace: limits the bytes that are moved.
         epochs: tracks which rings the requests of this process use.
+        restore: looks for the fragments of a lost payload in the trash.
 
     Attributes:
         made: fragments restored so far.
@@ -105,7 +106,9 @@ class Repairs:
         deadline_s: float,
         pace: Pace,
         epochs: Epochs | None = None,
+        restore: RestoreFragments | None = None,
     ) -> None:
+        self._restore = restore
         self._epochs = epochs or Epochs()
         self._time = time
         self._placement = placement
@@ -279,6 +282,10 @@ class Repairs:
         await self._remove_duplicates(duplicates, epoch)
         count = sum(bool(number in made or _holders(known, number)) for number in numbers)
         if count < fragments.data_count and known.keys() >= set(own):
+            if self._restore is not None:
+                with suppress(UnavailableError), self._epochs.request():
+                    if await self._restore(name.policy, name.hash, record.payload_id):
+                        return Finding.SHORT  # the next repair completes them
             # The record may come from a voter that missed a change, or from before the change.
             return Finding.UNSETTLED if await self._is_superseded(prefix, record) else Finding.LOST
         return Finding.WHOLE if count == len(numbers) else Finding.SHORT

@@ -131,7 +131,7 @@ class Evidence:
 
     async def _locate(
         self, container: ContainerRecord, name: str
-    ) -> tuple[ContainerRecord, Sequence[ObjectRecord]]:
+    ) -> tuple[ContainerRecord, list[ObjectRecord]]:
         """Return the container with the policy in which a name lives, and the records there."""
         records = await self._read(self._writes.name(container, name))
         newest = max(records, key=lambda one: one.changed, default=None)
@@ -145,7 +145,7 @@ class Evidence:
         return current is not None and is_same_stage(current, container)
 
     async def _is_listed(self, container: ContainerRecord, record: ObjectRecord) -> bool:
-        """Return whether the row of a name, or that of a version, shows exactly this record."""
+        """Return whether the row of a name, or that of a version, shows this write."""
         if container.id != record.container_id:
             return False
         rows = self._writes.target(container, record.name).rows
@@ -158,8 +158,7 @@ class Evidence:
             # A row that a majority lacks belongs to a write that was never acknowledged.
             if newest is None or held.count(None) >= blocking(len(location.voters)):
                 continue
-            expected = build(record, newest.timestamp).row._replace(policy=newest.policy)
-            if newest == expected and not newest.deleted:
+            if _shows(newest, key.row):
                 return True
         return False
 
@@ -226,6 +225,16 @@ class Evidence:
         versions = sorted({one.version_id for one in records if matches(one)})
         agreed = [await self._engine.object(container.local, name, one) for one in versions]
         return [one for one in agreed if one is not None and matches(one)]
+
+
+def _shows(row: Row, expected: Row) -> bool:
+    """Return whether a row is of the same write. An amendment need not have rewritten it."""
+    is_same_write = (row.created, row.etag) == (expected.created, expected.etag)
+    return (
+        is_same_write
+        and row.modified <= expected.modified
+        and not (row.deleted or expected.deleted)
+    )
 
 
 def _is_outdated(held: ObjectRecord, trashed: ObjectRecord, deleted: bytes) -> bool:

@@ -19,6 +19,8 @@ from storage.model.trash import inferred, read_totals
 from storage.model.version_rows import VersionQuery
 from storage.placement.epochs import Epochs
 from storage.proxy.engine import Attributes, BytesBody, Versioning
+from storage.proxy.erasure.repair import Finding, Repairs
+from storage.proxy.garbage import OrphanCollector
 from storage.proxy.multipart.multipart import Multipart, MultipartSettings
 from storage.replica import reads
 from storage.s3.configuration import Configurations
@@ -196,6 +198,12 @@ async def test_versions_return_except_the_deleted_one(autojump_clock, bucket):
     kept, deleted = await bucket.put("o", DATA, on), await bucket.put("o", b"x", on)
     await store.delete_version(container, "o", deleted.write_id)
     await store.delete_object(container, "o", versioned=on)
+    await store.amend_object(
+        container,
+        "o",
+        lambda one: Attributes(one.content_type, {"a": "b"}, one.system),
+        kept.write_id,
+    )
     await bucket.trash()
     assert await bucket.get("o") is None
     versions = NULL_VERSION, kept.write_id, deleted.write_id
@@ -227,6 +235,24 @@ async def test_a_name_that_a_move_skipped_reaches_the_new_policy(autojump_clock,
     left = bucket.left_in(bucket.store.policies.name_of(policy))
     assert [one for one in left if "fragment" not in one] == []
     assert not await bucket.review()
+
+
+@pytest.mark.parametrize("policy", [CODED])
+async def test_a_repair_restores_fragments(autojump_clock, bucket):
+    store, memory = bucket.store, bucket.memory
+    record, where = await bucket.put("o", DATA), await bucket.where()
+    await bucket.trash(records=False)
+    repairs = Repairs(
+        store.time,
+        memory.placement,
+        memory.voters,
+        collector=OrphanCollector(store, 60),
+        deadline_s=5,
+        pace=free_duty(memory.world.clock),
+        restore=store.trash.restore_fragments,
+    )
+    findings = [await repairs.repair(where.prefix, record) for _ in range(2)]
+    assert findings == [Finding.SHORT, Finding.WHOLE]
 
 
 @pytest.mark.parametrize("policy", [CODED])
