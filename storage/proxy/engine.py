@@ -6,7 +6,7 @@ A facade over its parts: `objects`, `containers`, `accounts`. All of them reach 
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from enum import Enum
 from typing import NamedTuple, Protocol, TypeAlias
@@ -214,6 +214,10 @@ class PreparedAmendment(NamedTuple):
     record: ObjectRecord
     ballot: Timestamp
     voters: Sequence[int]
+
+
+Restore = Callable[[str, str, str], Awaitable[None]]
+"""See `Engine.restore`."""
 
 
 class Engine(Protocol):

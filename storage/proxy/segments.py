@@ -8,7 +8,7 @@ used.
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable
 from contextlib import aclosing, nullcontext
 from typing import Final, Protocol, cast
 
@@ -17,7 +17,7 @@ from storage.model.errors import ObjectMissingError, PayloadLostError
 from storage.model.link import Chain, Link, LinkError
 from storage.model.object import ObjectRecord
 from storage.model.reserved import is_reserved
-from storage.proxy.engine import OpenedPayload, Payload, Unseal
+from storage.proxy.engine import OpenedPayload, Payload, Restore, Unseal
 from storage.proxy.manifest import Manifest, ManifestDamagedError, Segment, Span
 from storage.proxy.payloads.sealed import OpenSealed
 
@@ -41,10 +41,6 @@ class FindObject(Protocol):
         self, container: ContainerRecord, name: str, /
     ) -> Awaitable[tuple[ObjectRecord, OpenedPayload] | None]:
         """Return a living object, or None."""
-
-
-Restore = Callable[[str, str, str], Awaitable[None]]
-"""See `Engine.restore`."""
 
 
 class Composites:

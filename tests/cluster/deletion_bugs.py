@@ -21,6 +21,7 @@ from storage.proxy.multipart.part_reclaim import PartReclaimer
 from storage.proxy.objects.policy_migration import NameMigration
 from storage.proxy.objects.tier_objects import TierObjects
 from storage.proxy.registers.writes import Writes
+from storage.proxy.store import Store
 from storage.reaper import reaper
 from storage.s3 import buckets
 from storage.simulation.patches import Patch
@@ -106,6 +107,17 @@ async def fail_after_storing(real, multipart, bucket, *rest, **options):
 @replaces(PartReclaimer, "_versions")
 async def miss_unlisted(real, reclaimer, bucket, key):
     return [] if bucket.name == "abort" else await real(reclaimer, bucket, key)
+
+
+@replaces(Store, "all_copies")
+async def ask_no_voter(real, store, bucket, key):
+    return [] if bucket.name == "abort" else await real(store, bucket, key)
+
+
+@replaces(Multipart, "abort")
+async def reclaim_at_once(real, multipart, bucket, key, upload_id, *rest, **options):
+    await real(multipart, bucket, key, upload_id, *rest, **options)
+    await multipart.reclaim_parts(bucket.account, bucket.name, key, upload_id)
 
 
 # A writer points to a tier object although it stalled for so long that the sweeper took it.

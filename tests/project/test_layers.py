@@ -96,6 +96,7 @@ ROOMS = {
         "policy_moves",
         "objects",
         "segments",
+        "trash",
         "store",
     ),
     "storage/s3": (

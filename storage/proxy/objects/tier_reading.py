@@ -16,11 +16,10 @@ from storage.model.errors import ObjectMissingError, PayloadLostError, Unavailab
 from storage.model.object import TIER, ObjectRecord, is_same_payload
 from storage.model.tiers import TierObject, tier_object_of
 from storage.placement.voters import Placement
-from storage.proxy.engine import OpenedPayload, Payload
+from storage.proxy.engine import OpenedPayload, Payload, Restore
 from storage.proxy.listings.containers import Containers
 from storage.proxy.objects.objects import Objects
 from storage.proxy.payloads.reading import InlinePayload
-from storage.proxy.segments import Restore
 
 Found = tuple[ObjectRecord, OpenedPayload]
 _GONE: Final = (ObjectMissingError, PayloadLostError, UnavailableError, FileNotFoundError)

@@ -7,13 +7,17 @@ import pytest
 from atoll.world import DiskError
 from atoll.world.memory_disk import MemoryFile
 from storage.auditor.auditor import Auditor
+from storage.auditor.pack_audit import PackAudit, range_of_pack
 from storage.device.folder import DeviceFolder
 from storage.device.ledger import range_states
 from storage.device.pack_index import LEVEL_MAX, NAMES, TABLE
+from storage.device.payload import describe_image
 from storage.duties.duty import free_duty
 from storage.ledger.fsck import Fsck, OpenDevice
 from storage.model.index import IndexFailedError
+from storage.model.mutation import TrashFragments, TrashObject
 from storage.model.sums import RANGES, ring_key
+from storage.replica import reads
 from storage.replicator.damage_repair import DamageRepair
 from tests.storage.ledger.test_ledger import agreed
 from tests.storage.proxy.erasure.erasure_env import coded, some_bytes
@@ -75,6 +79,20 @@ async def test_damage_is_found_counted_quarantined_and_repaired(
     await Keeper(store).settle()
     assert not (await agreed(env)).short
     assert images(device.payloads) == before
+
+
+async def test_damage_in_the_trash_leaves_its_pack_verified(store, autojump_clock):
+    env, device = store.memory, store.memory.devices[0]
+    name, place = next(iter(packed(device.index).items()))
+    prefix = bytes.fromhex(describe_image(images(device.payloads)[name])["place"])
+    record = await device.replica.read(reads.NEWEST, prefix)
+    write = int.from_bytes(prefix[:2]), prefix[2:], record.write_id
+    device.writer.trash.is_enabled = True
+    device.writer.apply([[TrashObject(*write, record.changed), TrashFragments(*write)]])
+    flip(device.payloads, name, 9)
+    duty = free_duty(env.world.clock)
+    pack_audit = PackAudit(env.world.threads, device.index, device.payloads, duty, None)
+    assert await pack_audit.audit_range(range_of_pack(place.pack))
 
 
 async def test_a_pack_is_read_once_in_order_and_in_large_pieces(store, monkeypatch, autojump_clock):

@@ -128,6 +128,7 @@ async def test_concurrent_readers_all_get_a_withdrawn_object(autojump_clock, buc
 
 @each_policy
 @pytest.mark.parametrize("finder", ["head", "condition", "relist", "review"])
+@pytest.mark.sample(policy=[CODED, ONE])
 async def test_whoever_misses_a_record_restores_it(autojump_clock, bucket, finder):
     def must_be_new(record):
         if record is not None:
@@ -150,6 +151,7 @@ async def test_whoever_misses_a_record_restores_it(autojump_clock, bucket, finde
 
 @each_policy
 @pytest.mark.parametrize("change", ["overwrite", "exact", "plain", "many", "version"])
+@pytest.mark.sample(policy=[THREE, ONE])
 async def test_what_a_client_does_after_the_mistake_stands(autojump_clock, bucket, change):
     store, container = bucket.store, await bucket.container()
     await bucket.put("o", DATA)
@@ -225,6 +227,7 @@ async def test_the_last_copy_comes_back_from_a_device_without_a_vote(autojump_cl
 
 
 @each_policy
+@pytest.mark.sample(policy=[CODED])
 async def test_a_name_that_a_move_skipped_reaches_the_new_policy(autojump_clock, bucket, policy):
     await bucket.put("o", DATA)
     await bucket.put("carried", DATA)
@@ -279,6 +282,7 @@ async def test_a_later_pass_finds_the_fragments_of_a_late_record(autojump_clock,
 
 @each_policy
 @pytest.mark.parametrize("containers", [False, True])
+@pytest.mark.sample(policy=[CODED])
 async def test_reads_restore_the_contents_of_hidden_containers(autojump_clock, bucket, containers):
     upload, part = await bucket.fill()
     container = await bucket.container()
@@ -294,6 +298,7 @@ async def test_reads_restore_the_contents_of_hidden_containers(autojump_clock, b
 
 
 @each_policy
+@pytest.mark.sample(policy=[ONE])
 async def test_one_review_restores_all_hidden_containers(autojump_clock, bucket):
     await bucket.fill()
     await bucket.purge()
