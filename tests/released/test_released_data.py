@@ -62,6 +62,12 @@ def test_a_volume_its_snapshot_and_its_backups(cloud, facts):
         stored_formats.check_volumes(cloud)
 
 
+@pytest.mark.long
+def test_the_audit_accepts_the_rows_of_a_release(cloud):
+    wait_for(lambda: cloud.errors.count("listings audited") >= 4, 150)
+    assert [event for event in cloud.events() if "listing row is wrong" in event["event"]] == []
+
+
 def test_imports_continue(cloud, facts):
     stored_cluster.check_imports(cloud, facts)
     for node in range(4):
