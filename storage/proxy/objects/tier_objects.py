@@ -132,7 +132,21 @@ class TierObjects:
         )
         if any(map(target.is_used_by, records.values())):
             return True
-        is_superseded = agreed is not None and b"" < replaced <= agreed.changed
-        if len(records) < len(name.voters) and not is_superseded:
-            raise UnavailableError(f"{target.owner_name}: a device that may hold it is down")
-        return False
+        if len(records) == len(name.voters):
+            return False
+        newest = b"" if agreed is None else agreed.changed
+        if b"" < replaced <= newest and not await self._may_be_resent(
+            owner.account, target, newest
+        ):
+            return False
+        raise UnavailableError(f"{target.owner_name}: a device that may hold it is down")
+
+    async def _may_be_resent(self, account: str, target: TierObject, after: bytes) -> bool:
+        """Tell whether `committing` still let a writer send its record after a given time."""
+        container = await self._containers.find(account, target.container)
+        if container is None:
+            return False
+        stored = await self._registers.current(self._writes.name(container, target.name))
+        if stored is None:
+            return False
+        return milliseconds(after) - milliseconds(stored.created) <= 2 * 1000 * COMMIT_S_MAX
