@@ -4,6 +4,7 @@ import os
 import re
 import signal
 import subprocess
+import sys
 import time
 from contextlib import ExitStack, suppress
 from pathlib import Path
@@ -43,6 +44,22 @@ def test_each_alert_is_caused_here():
 
 def set_size(folder, size):
     subprocess.run(["mount", "-o", f"remount,size={size}", folder], check=True)
+
+
+@needs_prometheus
+@pytest.mark.long
+@pytest.mark.process
+def test_the_alert_of_a_restore_survives_a_crash(cloud, tmp_path):
+    cloud.start("--workers", "1")
+    with SwiftClient(cloud) as client:
+        client.put("/c")
+        client.put("/c/o", b"data")
+        program = Path(__file__).with_name("trash_object.py")
+        subprocess.run([sys.executable, "-P", program, cloud.folder.root], check=True)
+        assert client.get("/c/o").body == b"data"
+    cloud.kill("disk-0")
+    with watching([cloud], tmp_path / "prometheus") as prometheus:
+        prometheus.wait_until_firing("AtollRestoredFromTrash")
 
 
 @needs_prometheus

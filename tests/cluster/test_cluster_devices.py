@@ -5,13 +5,16 @@ import random
 import shutil
 from collections import Counter
 from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import closing
 from subprocess import CompletedProcess
 
 import pytest
 
 from atoll.cluster import require_cluster
 from atoll.world import real_world
+from storage.device.folder import DeviceFolder
 from storage.model.path import PathHasher
+from storage.model.trash import walk_trash
 from storage.placement.rings import read_rings
 from tests.cloud.running_cloud import wait_for
 from tests.cloud.swift_client import SwiftClient
@@ -81,7 +84,10 @@ def test_device_comes_and_goes_unnoticed(cluster: RunningCluster) -> None:
     for number in range(OBJECTS):
         assert s3.get_object(Bucket="moving", Key=f"{number}")["Body"].read() == payload
     wait_for(lambda: f"disk-{device}" not in names(second))
-    assert not second.payload_files(device)
+    folder = DeviceFolder(real_world().disk, second.storage.device(device))
+    with closing(folder.open_index(folder.read())) as index, index.snapshot() as view:
+        trashed = {entry.name.hex() for entry in walk_trash(view)}
+    assert second.payload_files(device) <= trashed
 
 
 def test_containers_move_while_clients_write_and_nodes_die(cluster: RunningCluster) -> None:

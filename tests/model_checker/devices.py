@@ -30,9 +30,11 @@ def check_packs(cluster: Cluster) -> None:
 
 
 def check_fsck(cluster: Cluster) -> None:
-    """Every copy is there, and none was ever damaged: repair would hide that from clients."""
+    """Every copy is there, and none was damaged or wrongly deleted: repair would hide that."""
     result = cluster.site.atoll("fsck", patience_s=DEADLINE_S)
     expect("quarantined", list(cluster.site.folder.root.rglob("quarantine/*")), [])
+    restores = sum(status.get("trash_restores", 0) for status in disk_statuses(cluster))
+    expect("restores from the trash", restores, 0)
     if result.returncode == 1:
         raise Unavailable(result.stdout)
     expect(f"fsck: {result.stdout} {result.stderr}", result.returncode, 0)
