@@ -12,8 +12,8 @@ from pathlib import Path
 import trio
 
 from storage.fleet.container_mover import ContainerMover
-from storage.model import waiting_list
 from storage.model.errors import OutcomeUnknownError
+from storage.model.waiting_list import WaitingList
 from storage.proxy import hidden_containers
 from storage.proxy.garbage import HiddenObject, OrphanCollector
 from storage.proxy.multipart.multipart import Multipart
@@ -153,7 +153,10 @@ async def find_no_owner(real, *arguments):
 
 # A keeper whose clock is two hours ahead takes a running upload's fragments for orphans.
 
-waiting_list.WAITS_PER_AGE = 10**6
+
+@replaces(WaitingList, "__init__")
+def skip_wait(real, waiting, clock, _wait_s):
+    real(waiting, clock, 0)
 
 
 @replaces(OrphanCollector, "is_abandoned")
