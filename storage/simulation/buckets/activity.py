@@ -19,7 +19,13 @@ from storage.simulation.buckets.successors import RecreatedAccounts, RecreatedBu
 from storage.simulation.buckets.watch import NeedWatch
 from storage.simulation.buckets.workload import Workload
 from storage.simulation.checker import ViolationError
-from storage.simulation.faults import Commit
+from storage.simulation.faults import (
+    DELETION_STALLS,
+    PACK_KINDS,
+    TRANSIENT_KINDS,
+    WRITER_STALLS,
+    Commit,
+)
 
 WORKLOADS: dict[type[Workload], float] = {
     Uploads: 0.12,
@@ -33,6 +39,9 @@ WORKLOADS: dict[type[Workload], float] = {
     RecreatedAccounts: 0.08,
 }
 """Each workload, and the share of the runs that have it."""
+CALM_SHARE = 0.4
+"""The share of these runs without crashes and outages, which few rounds or stalls survive."""
+_DELAYS = {"a node pauses", "client hangs up", "disk is slow", DELETION_STALLS, WRITER_STALLS}
 SHORT_RUN_STEPS = 100
 ROUNDS_FACTOR_MAX = 10
 WORK_S_MAX = 12.0
@@ -53,6 +62,8 @@ class Buckets(Activity):
     def __init__(self, run: RunContext) -> None:
         super().__init__(run)
         run.cluster.configure(MultipartSettings, part_size_bytes_min=1, completion_s_max=3.0)
+        if run.draws("calm buckets", CALM_SHARE):
+            run.cluster.faults.kinds -= {*TRANSIENT_KINDS, *PACK_KINDS} - _DELAYS
         self._workloads = [kind(run) for kind in draw_workloads(run)]
         self._watch = NeedWatch(run.cluster, [workload.bucket for workload in self._workloads])
 

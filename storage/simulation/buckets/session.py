@@ -98,8 +98,8 @@ class Session:
         await trio.sleep(self.run.random.random() * pause_s_max)
 
     def new_key(self, prefix: str = "k") -> str:
-        """Return an unused key."""
-        return f"{prefix}{self.now()}"
+        """Return an unused key. Keys ascend, so a listing that is under way meets the new ones."""
+        return f"{prefix}{self.now():06}"
 
     def new_data(self) -> bytes:
         """Return bytes that repeat nothing else in the run."""

@@ -30,13 +30,15 @@ class _Successors(Workload):
 class RecreatedBuckets(_Successors):
     """One client deletes a bucket, and another creates it again as soon as it is gone."""
 
+    plain_share = 0.1
+
     async def run_round(self) -> None:
         """Empty and delete the bucket, and usually fill a new one."""
         client = self.client
         for (key, _), history in list(self.bucket.objects.items()):
             if any(history.possible()):
                 await client.delete(key)
-        if client.chance(0.2):
+        if client.chance(0.1):
             await client.delete_bucket()
         else:
             await self.race(client.delete_bucket, self._succeed)

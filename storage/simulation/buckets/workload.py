@@ -23,11 +23,13 @@ class Workload(ABC):
     Attributes:
         clients: how many rounds run at once.
         rounds: how many each client makes in a day of a short run.
+        plain_share: the share of its objects that have no parts.
     """
 
     account = "AUTH_buckets"
     clients = 1
     rounds = 2
+    plain_share = 0.4
 
     def __init__(self, run: RunContext) -> None:
         self.bucket = Bucket(self.account, type(self).__name__.lower())
@@ -67,7 +69,7 @@ class Workload(ABC):
         self, key: str, headers: Mapping[str, str], *, may_vanish: bool = False
     ) -> Content:
         """Store a plain or a multipart object."""
-        if self.client.chance(0.4):
+        if self.client.chance(self.plain_share):
             return await self.client.put(key, headers, may_vanish=may_vanish)
         upload = Upload(self.client, key)
         await upload.create(headers)
