@@ -31,6 +31,7 @@ async def test_the_reaper_removes_versions_and_leaves_what_is_locked() -> None:
         counters = await env.store.version_counters(container)
         assert (counters.rows, counters.size_bytes) == (1, 1)
         await env.store.amend_object(container, "a", lambda _: FREE, locked.write_id)
-        await reap(env.store, indexes)
+        for _ in range(2):  # the objects, and then their container
+            await reap(env.store, indexes)
         assert await env.store.container("AUTH_a", "c") is None
         assert (await env.store.version_counters(container)).rows == 0

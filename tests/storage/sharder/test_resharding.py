@@ -337,7 +337,8 @@ async def test_the_reaper_removes_a_sharded_container(four, autojump_clock):
     store = four.store
     await put(store, await split(store, b"m"), "a", "z")
     await store.delete_account("a")
-    await reap(store, [device.index for device in four.devices.values()])
+    for _ in range(2):  # the objects, and then their container
+        await reap(store, [device.index for device in four.devices.values()])
     with pytest.raises(ContainerMissingError):
         await store.update_container("a", "c", {})
 

@@ -264,7 +264,8 @@ async def test_the_reaper_leaves_no_rows_in_old_or_new_shards(autojump_clock):
             for name in ("a", "z"):
                 await client("PUT", "c", name)
         await memory.store.delete_account("AUTH_test")
-        await reap(memory.store, [device.index for device in memory.devices.values()])
+        for _ in range(2):  # the objects, and then their container
+            await reap(memory.store, [device.index for device in memory.devices.values()])
         await run_sharder(memory)
         assert await memory.store.container(*CONTAINER) is None
         assert sum(stored_rows(memory)) <= CLUSTER["replicas"]  # the account's row of "c"
