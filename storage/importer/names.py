@@ -37,7 +37,6 @@ from storage.model.imports import is_imported, source_version
 from storage.model.object import ObjectRecord
 from storage.model.timestamp import ZERO, milliseconds
 from storage.proxy.engine import Attributes
-from storage.proxy.policy_moves import read_again
 from storage.s3.attributes.tags import TAGS
 
 DELAYS_S: Final = (0.0, 0.5, 1.0, 2.0, 4.0, 8.0, 15.0)
@@ -65,6 +64,7 @@ class NameImporter:
     def __init__(self, bucket: SourceBucket, copier: Copier, *, had_deletions: bool) -> None:
         self._had_deletions = had_deletions
         self._bucket = bucket
+        self._container = bucket.container.local
         self._copier = copier
         self._store = copier.store
         self._deletions = DeletionLog(copier.store)
@@ -95,7 +95,7 @@ class NameImporter:
             if await self._import(records, done, tally, failures, is_final=listing == LISTINGS_MAX):
                 break
             with suppress(SourceError):  # the next attempt fails, and names the versions
-                current = await self._store.current_version(await self._container(), name)
+                current = await self._store.current_version(self._container, name)
                 records = await self._bucket.versions(name, current)
         for version in extra:
             try:
@@ -110,7 +110,7 @@ class NameImporter:
     async def _unlisted_versions(self, name: str) -> list[ObjectRecord]:
         if self.is_down:
             raise SourceDownError("the source does not respond")
-        container = await self._container()
+        container = self._container
         current = await self._store.current_version(container, name)
         if current is not None and current.is_null and not is_imported(current):
             return []
@@ -144,7 +144,7 @@ class NameImporter:
                 if isinstance(error, SourceChangedError) and not is_final:
                     return False
                 reason = _reason(error)
-                if await self._store.objects.trace(await self._container(), record.name) is None:
+                if await self._store.objects.trace(self._container, record.name) is None:
                     blocked = "a newer version was not copied, and this one must not become current"
             if reason:
                 version = source_version(record) or NULL
@@ -183,11 +183,16 @@ class NameImporter:
             return True
         return True
 
-    async def _container(self) -> ContainerRecord:
-        return (await read_again(self._store, self._bucket.container)).local
+    async def _writable(self) -> ContainerRecord:
+        """Return the bucket's present record: devices refuse writers that missed its versioning."""
+        known = self._container
+        container = await self._store.recent_container(known.account, known.name)
+        if container is None or container.id != known.id:
+            raise ContainerMissingError(f"{known.name} was deleted")
+        return container.local
 
     async def _import_version(self, remote: ObjectRecord) -> str:
-        container, name, version = await self._container(), remote.name, remote.version_id
+        container, name, version = self._container, remote.name, remote.version_id
         if self._copier.spend is not None:
             await self._copier.spend(0, 1)
         stored = await self._store.trace_object(container, name, version)
@@ -226,7 +231,7 @@ class NameImporter:
         age_ms = wall_ms(self._store.world.clock) - milliseconds(stored.changed)
         if is_imported(stored) and age_ms < RECENT_MS:
             with self._copier.request():
-                container = await self._container()
+                container = self._container
                 await self._store.relist(container, stored.name, [stored.created], stored.changed)
 
     async def _update(self, stored: ObjectRecord, remote: ObjectRecord) -> str:
@@ -249,7 +254,7 @@ class NameImporter:
 
         try:
             with self._copier.request():
-                container, version = await self._container(), stored.version_id
+                container, version = await self._writable(), stored.version_id
                 await self._store.amend_object(
                     container, stored.name, change, version, bypass_governance=True
                 )
@@ -265,7 +270,7 @@ class NameImporter:
                 raise PreconditionFailedError(name)
 
         with suppress(PreconditionFailedError, ObjectMissingError):
-            stored = await self._store.object(await self._container(), name, version)
+            stored = await self._store.object(self._container, name, version)
             is_from_source(stored)
             listed = {record.version_id for record in await self._bucket.versions(name)}
             if (
@@ -274,7 +279,7 @@ class NameImporter:
                 and not await self._bucket.serves(stored)
             ):
                 with self._copier.request():
-                    container = await self._container()
+                    container = await self._writable()
                     await self._store.delete_version(container, name, version, is_from_source)
                 return "deleted"
         return ""

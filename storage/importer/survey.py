@@ -30,13 +30,11 @@ from storage.importer.source import (
     enumeration,
     retrying,
 )
-from storage.model.container import ContainerRecord
 from storage.model.errors import StoreError
 from storage.model.imports import SOURCE_VERSION, is_imported, source_version
 from storage.model.link import STATIC_LARGE
 from storage.model.object import ObjectRecord
 from storage.model.timestamp import milliseconds
-from storage.proxy.policy_moves import read_again
 from storage.proxy.store import Store
 from storage.s3.attributes.tags import TAGS
 
@@ -251,11 +249,8 @@ class Verifier:
             self._reported.add(difference.name)
         self._report(difference)
 
-    async def _container(self, bucket: SourceBucket) -> ContainerRecord:
-        return (await read_again(self._store, bucket.container)).local
-
     async def _verify_current(self, bucket: SourceBucket, listed: ListedName) -> None:
-        container, name = await self._container(bucket), listed.name
+        container, name = bucket.container.local, listed.name
         current = await self._store.current_version(container, name)
         if name in self._reported or (current is not None and not is_imported(current)):
             return
@@ -286,7 +281,7 @@ class Verifier:
     async def _verify_name(
         self, bucket: SourceBucket, history: History, extra: list[bytes]
     ) -> None:
-        container, records = await self._container(bucket), history.records
+        container, records = bucket.container.local, history.records
         current = None if records else await self._store.current_version(container, history.name)
         if not records and (current is None or is_imported(current)):
             records = await bucket.versions(history.name, current)
@@ -351,7 +346,7 @@ class Verifier:
         async with bucket.source.read(listed if is_joined else remote, span) as content:
             while data := await content.body.receive():
                 there.update(data)
-        async with self._store.open(await self._container(bucket), stored) as payload:
+        async with self._store.open(bucket.container.local, stored) as payload:
             async for piece in payload.read(0, stored.size_bytes):
                 here.update(piece)
         return not stored.size_bytes or here.digest() == there.digest()

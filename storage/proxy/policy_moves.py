@@ -31,31 +31,16 @@ from typing import Concatenate, ParamSpec, TypeVar
 
 from storage.model.container import ContainerRecord
 from storage.model.errors import (
-    ContainerMissingError,
     MovedError,
     ObjectMissingError,
     PayloadLostError,
     StoreError,
     UnavailableError,
 )
-from storage.proxy.engine import Engine, Payload
+from storage.proxy.engine import Payload
 
 P = ParamSpec("P")
 T = TypeVar("T")
-
-
-async def read_again(engine: Engine, known: ContainerRecord) -> ContainerRecord:
-    """Return a container's current record. Long-running work calls this for each name.
-
-    An older record may name the former policy, in which all objects seem to be missing.
-
-    Raises:
-        ContainerMissingError: it was deleted, even if another one has its name now.
-    """
-    container = await engine.recent_container(known.account, known.name)
-    if container is None or container.id != known.id:
-        raise ContainerMissingError(f"{known.name} was deleted")
-    return container
 
 
 async def change_at_home(

@@ -29,7 +29,7 @@ from storage.model.timestamp import ZERO, HybridClock, Timestamp
 from storage.model.version_rows import VersionEntry, VersionQuery
 from storage.placement.voters import Placement
 from storage.proxy.agreement.context import EngineContext
-from storage.proxy.agreement.request_scope import request_time
+from storage.proxy.agreement.request_scope import request_scope, request_time
 from storage.proxy.agreement.voters import Voters
 from storage.proxy.engine import (
     Attributes,
@@ -54,6 +54,7 @@ from storage.proxy.objects.amendments import Amendments, Reseal
 from storage.proxy.objects.deletions import Deletions
 from storage.proxy.objects.grafts import Grafts
 from storage.proxy.objects.mass_deletion import MassDeletion
+from storage.proxy.objects.move_follower import FollowedPayload, MoveFollower
 from storage.proxy.objects.objects import Objects
 from storage.proxy.objects.policy_migration import NameMigration
 from storage.proxy.objects.put import NewObject, Puts
@@ -62,6 +63,7 @@ from storage.proxy.objects.tier_objects import TierObjects
 from storage.proxy.objects.tier_reading import TierReader
 from storage.proxy.objects.transitions import Transitions
 from storage.proxy.payloads.encryption import StoreEncryption
+from storage.proxy.payloads.reading import InlinePayload
 from storage.proxy.payloads.sealed import NoKeys, OpenSealed, SealKeys
 from storage.proxy.policy_moves import OpenEither, change_at_home
 from storage.proxy.quotas.ledger import Ledgers
@@ -113,7 +115,8 @@ class Store:
         self.payloads = StoredPayloads(context, lambda: self.features.is_active(PACKS))
         self.containers = Containers(records)
         self.accounts = Accounts(context, records.containers, self.containers)
-        self.objects = Objects(records, self.payloads)
+        self.moves = MoveFollower(self.containers, settings.attempts_max)
+        self.objects = Objects(records, self.payloads, self.moves)
         self._tier_reader = TierReader(placement, self.containers, self.objects, self.restore)
         self.composites = Composites(self.containers.recent, self._find_segment, self.restore)
         self._amendments = Amendments(records)
@@ -315,7 +318,11 @@ class Store:
         if container.is_importing:
             merged = await self.object(container, name, version)
             return None if merged is None else (merged, self.open(container, merged))
-        found = await self.objects.find_with_payload(container, name, version)
+        if request_scope.get() is None:
+            find = partial(self.objects.find_with_payload, name=name, version=version)
+            found = await self.moves.read(container, find)
+        else:
+            found = await self.objects.find_with_payload(container, name, version)
         if found is None:
             return None
         record, stored = found
@@ -326,7 +333,15 @@ class Store:
     ) -> OpenedPayload:
         if self._placement.known.has_tiers or TIER in record.system:
             stored = self._tier_reader.open(container, record, stored)
+        if request_scope.get() is None and not isinstance(stored, InlinePayload):
+            stored = self._followed(container, record, stored)
         return self._decode(record, stored, None)
+
+    def _followed(
+        self, container: ContainerRecord, record: ObjectRecord, stored: OpenedPayload
+    ) -> OpenedPayload:
+        reopen = partial(self._tier_reader.reopen, record)
+        return FollowedPayload(self.moves, container, lambda _: stored, reopen)
 
     def open(
         self, container: ContainerRecord, record: ObjectRecord, unseal: Unseal | None = None
@@ -361,6 +376,12 @@ class Store:
         """Open the bytes as they are stored: ciphertext, or a manifest."""
         if record.changed == ZERO:
             return self._imports_of(container).open(container, record)
+        if request_scope.get() is not None:
+            return self._open_in(record, container)
+        reopen = partial(self._tier_reader.reopen, record)
+        return FollowedPayload(self.moves, container, partial(self._open_in, record), reopen)
+
+    def _open_in(self, record: ObjectRecord, container: ContainerRecord) -> OpenedPayload:
         name_hash = self.hasher(record.account, record.container, record.name)
         if not container.is_moving:
             stored = self.payloads.open(record, container.policy, name_hash)
@@ -389,6 +410,8 @@ class Store:
         write_id: Timestamp | None = None,
     ) -> ObjectRecord:
         require_writable(container)
+        if request_scope.get() is None:
+            container = await self.moves.current(container)
         if condition is not None and container.is_importing:
             await self._imports_of(container).fetch(container, name, None, condition)
         new = NewObject(container, name, attributes, body, size_bytes, etag, condition, versioned)
@@ -408,6 +431,8 @@ class Store:
         write_id: Timestamp | None = None,
     ) -> ObjectRecord:
         require_writable(container)
+        if request_scope.get() is None:
+            container = await self.moves.current(container)
         invariant(bool(manifest), "a manifest has bytes", container=container.name, name=name)
         if condition is not None and container.is_importing:
             await self._imports_of(container).fetch(container, name, None, condition)
@@ -433,6 +458,8 @@ class Store:
         prepared: PreparedAmendment | None = None,
     ) -> ObjectRecord:
         require_writable(container)
+        if request_scope.get() is None:
+            container = await self.moves.current(container)
         if container.is_importing:
             await self._imports_of(container).fetch(container, name, version)
         return await change_at_home(
@@ -449,6 +476,7 @@ class Store:
         self, container: ContainerRecord, name: str, version: bytes, seal_for: Reseal
     ) -> None:
         """Replace a version's seal, if it exists and needs that; see `Amendments.reseal`."""
+        container = await self.moves.current(container)
         record = await self.objects.trace(container, name, version)
         if record is not None and record.is_data and seal_for(record) is not None:
             await change_at_home(self._amendments.reseal, container, name, version, seal_for)
@@ -464,6 +492,8 @@ class Store:
         is_exact: bool = True,
     ) -> Deletion:
         require_writable(container)
+        if request_scope.get() is None:
+            container = await self.moves.current(container)
         if container.is_importing:
             imports = self._imports_of(container)
             return await imports.delete_object(container, name, condition, versioned, marked)
@@ -483,6 +513,11 @@ class Store:
         self, container: ContainerRecord, names: Sequence[str], *, is_exact: bool = True
     ) -> list[Deletion | StoreError]:
         require_writable(container)
+        if request_scope.get() is None:
+            try:
+                container = await self.moves.current(container)
+            except StoreError as failure:
+                return [failure for _ in names]
         if not container.is_importing:
             return await self._mass_deletion.delete(container, names, is_exact)
         results: list[Deletion | StoreError] = []
@@ -504,6 +539,8 @@ class Store:
         marked: Mapping[str, str] | None = None,
     ) -> ObjectRecord:
         require_writable(container)
+        if request_scope.get() is None:
+            container = await self.moves.current(container)
         if container.is_importing:
             return await self._imports_of(container).delete_version(
                 container, name, version, condition, bypass_governance
@@ -522,6 +559,7 @@ class Store:
         self, container: ContainerRecord, name: str, version: bytes, write_id: bytes
     ) -> bool:
         """Delete an expired object; see `Deletions.expire`."""
+        container = await self.moves.current(container)
         if container.is_importing and version == NULL_VERSION:
             await self._imports_of(container).record_deletion(container, name, version)
         return await change_at_home(self.deletions.expire, container, name, version, write_id)

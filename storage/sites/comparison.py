@@ -18,7 +18,6 @@ from storage.model.link import OBJECT_MANIFEST, is_link
 from storage.model.object import ObjectRecord
 from storage.model.version_rows import VersionEntry
 from storage.proxy.engine import Engine
-from storage.proxy.policy_moves import read_again
 from storage.s3.attributes.etags import s3_etag
 from storage.s3.attributes.tags import tags_of
 from storage.s3.marks import REPLICATION_STATUS
@@ -83,8 +82,9 @@ class Comparison:
                 theirs = history[0].records if history else []
                 if _are_listed_alike(entries, theirs):
                     continue
-                bucket = (await read_again(self._engine, bucket)).local
-                records = [await self._engine.object(bucket, name, e.version) for e in entries]
+                records = [
+                    await self._engine.object(bucket.local, name, e.version) for e in entries
+                ]
                 if difference := self._compare(name, list(filter(None, records)), theirs):
                     yield difference
 

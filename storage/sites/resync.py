@@ -20,7 +20,6 @@ from storage.model.imports import IMPORTED, source_version
 from storage.model.object import ObjectRecord
 from storage.model.timestamp import ZERO, Timestamp
 from storage.proxy.engine import Engine
-from storage.proxy.policy_moves import read_again
 from storage.s3.replication.progress import noting_sent, with_replica_etag
 from storage.s3.replication.remote import parse_target
 from storage.s3.replication.replicator import Replicator
@@ -59,17 +58,14 @@ class Resync:
 
         Raises:
             ErrandFailedError: one may not have arrived.
-            PreconditionFailedError: a client has written the key since `started`, or the bucket
-                has moved to another policy.
+            PreconditionFailedError: a client has written the key since `started`.
         """
         store, name = self.copier.store, records[0].name
-        bucket = (await read_again(store, self.remote.container)).local
+        bucket = self.remote.container.local
         before = await store.current_version(bucket, name)
         is_outdated = before is not None and before.created > max(started, records[-1].created)
         if not is_outdated:
             await self.replicator.resend(bucket, records, self.arn)
-        if (await read_again(store, bucket)).policy != bucket.policy:  # versions seemed deleted
-            raise PreconditionFailedError("the bucket was moved meanwhile; repeat the command")
         after = await store.current_version(bucket, name)
         if is_outdated or (before and before.write_id) != (after and after.write_id):
             raise PreconditionFailedError("it was written meanwhile; repeat the command")

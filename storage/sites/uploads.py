@@ -26,7 +26,6 @@ from storage.proxy.multipart.parts import (
     original_name,
 )
 from storage.proxy.multipart.uploads import Upload, UploadQuery, Uploads
-from storage.proxy.policy_moves import read_again
 from storage.proxy.system_containers import ensure_container
 from storage.sites.exports import Exports, exported_name
 from storage.sites.protocol import PrimaryClient, state_of
@@ -94,19 +93,18 @@ class UploadCopy:
                 await self._upload(bucket, upload, parts)
         for key, upload_id in ended:
             with self._site.request(), suppress(NoSuchUploadError):
-                bucket = await read_again(store, bucket)
                 await Multipart(store.world, store.clock, store).abort(bucket, key, upload_id)
 
     async def _upload(self, bucket: ContainerRecord, upload: Upload, names: Sequence[str]) -> None:
         store, account = self._store, bucket.account
         with self._site.request():
-            bucket = await read_again(store, bucket)
             if not await self._is_standby(bucket):
                 return
             if await PartReclaimer(store).composites_of(bucket, upload.key, upload.id):
                 return  # it was completed here earlier, and an object needs its parts
-            await ensure_container(store, account, uploads_of(bucket), bucket.policy)
-            parts = await ensure_container(store, account, parts_of(bucket), bucket.policy)
+            policy = (await store.moves.current(bucket)).policy
+            await ensure_container(store, account, uploads_of(bucket), policy)
+            parts = await ensure_container(store, account, parts_of(bucket), policy)
             copied = await self._prune(bucket, upload, names)
             await Uploads(store).create(bucket, upload)
         missing = [name for name in names if original_name(name) not in copied]

@@ -16,6 +16,7 @@ from storage.auth.authenticator import Authenticator, Use
 from storage.auth.suspensions import NO_SUSPENSIONS, Suspensions
 from storage.model.errors import OUTAGES, StoreError, StoreFullError
 from storage.model.event import Occasion, occasion
+from storage.proxy.agreement.request_scope import RequestScope, request_scope
 from storage.proxy.engine import Engine
 from storage.ratelimit.limits import RateLimits
 from storage.s3.encryption.by_default import EncryptionByDefault
@@ -217,6 +218,7 @@ class SwiftApp:
         request_id.set(request.id)
         scope["atoll"] = {"request_id": request.id}
         response: Response | None = None
+        outer_scope = request_scope.set(RequestScope())
         try:
             response = await self._answer(request)
         except (SwiftError, StoreError, FeatureUnavailableError) as error:
@@ -231,6 +233,7 @@ class SwiftApp:
             log.error("request failed", error, method=request.method)
             response = page(500)
         finally:
+            request_scope.reset(outer_scope)
             # A bulk request has sent its response, and recorded its containers one by one.
             if request.method in VERBS and not request.is_started and not is_form(request):
                 audit_request(request, response)

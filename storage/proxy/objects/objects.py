@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from storage.model.container import ContainerRecord
 from storage.model.errors import (
     MovedError,
@@ -13,6 +15,7 @@ from storage.model.object import (
 from storage.proxy.agreement.name import Name
 from storage.proxy.agreement.request_scope import request_scope
 from storage.proxy.engine import Lookup, OpenedPayload
+from storage.proxy.objects.move_follower import MoveFollower
 from storage.proxy.objects.stored import StoredPayloads
 from storage.proxy.payloads.reading import InlinePayload
 from storage.proxy.registers.records import Records
@@ -22,7 +25,8 @@ from storage.replica import reads
 class Objects:
     """Finds the versions of a name, in whichever storage policy it lives."""
 
-    def __init__(self, records: Records, payloads: StoredPayloads) -> None:
+    def __init__(self, records: Records, payloads: StoredPayloads, moves: MoveFollower) -> None:
+        self._moves = moves
         self._placement = records.context.placement
         self._voters = records.context.voters
         self._reachable = records.reachable
@@ -54,6 +58,15 @@ class Objects:
         self, container: ContainerRecord, name: str, version: bytes | None = None
     ) -> ObjectRecord | None:
         """Return a version, or the tombstone that is left of it."""
+        if request_scope.get() is None:
+            return await self._moves.read(container, partial(self._trace, name, version))
+        if container.is_moving:
+            return await self._trace(name, version, container)
+        return await self._read(container, name, version)
+
+    async def _trace(
+        self, name: str, version: bytes | None, container: ContainerRecord
+    ) -> ObjectRecord | None:
         if container.is_moving:
             return (await self._read_moving(container, name, version))[1]
         return await self._read(container, name, version)

@@ -79,16 +79,24 @@ class TierReader:
         tier = await self._containers.find(account, target.container)
         return None if tier is None else await self._objects.find_with_payload(tier, target.name)
 
+    async def reopen(self, record: ObjectRecord, container: ContainerRecord) -> OpenedPayload:
+        """Open a version's stored payload where it is now; raises what `follow` does."""
+        return self.open(container, *await self._find_again(container, record))
+
     async def follow(self, container: ContainerRecord, record: ObjectRecord) -> Found | None:
         """Return a version as it is now, if its payload has moved; None if it has not.
 
         Raises:
             ObjectMissingError: the version was replaced or deleted.
         """
+        found = await self._find_again(container, record)
+        return None if is_same_payload(found[0], record) else found
+
+    async def _find_again(self, container: ContainerRecord, record: ObjectRecord) -> Found:
         found = await self._objects.find_with_payload(container, record.name, record.version_id)
         if found is None or (found[0].write_id, found[0].etag) != (record.write_id, record.etag):
             raise ObjectMissingError(record.name)
-        return None if is_same_payload(found[0], record) else found
+        return found
 
 
 class _MovablePayload:

@@ -99,7 +99,7 @@ class InventoryWorker:
 
     @asynccontextmanager
     async def _using(self, bucket: ContainerRecord) -> AsyncIterator[ContainerRecord]:
-        """Register a request, and read the bucket again: it may have moved since the last one.
+        """Register a request, and read the bucket again: its settings may have changed.
 
         Raises:
             ContainerMissingError: the bucket was deleted.

@@ -3,7 +3,6 @@
 import gzip
 import re
 from dataclasses import replace
-from unittest.mock import AsyncMock
 
 import pytest
 import trio
@@ -12,7 +11,6 @@ from atoll.errors import OperatorError
 from atoll.features import FeatureUnavailableError, FixedFeatures
 from storage.importer import s3_source
 from storage.importer.survey import Verifier
-from storage.model.errors import ContainerMissingError
 from storage.model.features import IMPORT_TOKENS
 from tests.storage.importer.migration import ADDRESS, BUCKET, migration
 from tests.storage.proxy.moving_env import move_bucket
@@ -109,8 +107,14 @@ async def test_a_bucket_may_be_deleted_during_its_verification(both, autojump_cl
     await both.create()
     await both.old.put("a")
     await both.run()
-    deleted = AsyncMock(side_effect=ContainerMissingError(BUCKET))
-    monkeypatch.setattr("storage.importer.survey.read_again", deleted)
+    store = both.target.memory.store
+
+    async def delete_and_verify(self, bucket, settings, verify=Verifier.verify):
+        await store.delete_object(bucket.container.local, "a")
+        await store.containers.delete(bucket.container.account, BUCKET)
+        await verify(self, bucket, settings)
+
+    monkeypatch.setattr(Verifier, "verify", delete_and_verify)
     assert await both.differences() == [("", "the bucket is missing here")]
 
 

@@ -173,4 +173,4 @@ async def test_any_number_of_changes_of_one_container_at_once(replicas: int) -> 
                 nursery.start_soon(env.store.update_container, "AUTH_a", "c", change)
         container = await env.store.container("AUTH_a", "c")
         assert container is not None
-        assert len(container.metadata) == 60
+        assert len(container.values) == 60

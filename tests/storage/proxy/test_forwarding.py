@@ -15,6 +15,7 @@ from storage.model.errors import MovedError
 from storage.model.mutation import Authority, Mutation, PutObject
 from storage.model.object import FORWARDED, ObjectRecord, forwarding_mark, object_prefix
 from storage.model.timestamp import ZERO, HybridClock, process_id
+from storage.proxy.agreement.request_scope import RequestScope, request_scope
 from storage.proxy.engine import Versioning
 from storage.proxy.settings import EngineSettings
 from storage.proxy.store import Store
@@ -94,6 +95,7 @@ async def test_a_late_write_to_the_old_policy_is_refused(policy: str) -> None:
     async with caught(policy) as at:
         store = at.env.store
         await store.migration.carry(at.now, "o")
+        request_scope.set(RequestScope())  # a client's request keeps its container record
         with pytest.raises(MovedError):
             await store.put_object(at.soon, "o", PLAIN, BytesBody(b"late"))
         await store.delete_object(at.soon, "o", versioned=Versioning.ENABLED)
@@ -148,6 +150,7 @@ async def test_a_mark_does_not_count_below_what_was_written_without_it() -> None
         memory = at.env.memory
         holder = memory.devices[await at.leave_mark()].replica
         holder.failed = "it is away"
+        request_scope.set(RequestScope())  # a client's request keeps its container record
         container = at.soon
         await at.env.store.put_object(container, "o", PLAIN, BytesBody(b"new"))
         holder.failed = None

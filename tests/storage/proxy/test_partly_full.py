@@ -180,7 +180,7 @@ async def test_a_bucket_changes_while_one_voter_is_full_and_one_is_slow(
     delay_commits(slow)
     third.writer._floor_bytes = floor_bytes
     await bucket.store.update_container("a", "c", {"x-container-meta-b": "new"})
-    assert len((await bucket.store.container("a", "c")).metadata) == 2
+    assert len((await bucket.store.container("a", "c")).values) == 2
 
 
 @pytest.mark.parametrize("needs_round", [False, True])

@@ -178,8 +178,10 @@ async def test_a_bucket_may_move_during_a_resync(
 
 
 @pytest.mark.parametrize("s3", [{"policies": ("old=1,default", "new=1")}], indirect=True)
-async def test_a_push_fails_if_the_bucket_moves_meanwhile(s3, tester, monkeypatch, autojump_clock):
-    """Older versions would seem deleted, and only the delete marker would be sent."""
+async def test_a_push_is_whole_if_the_bucket_moves_meanwhile(
+    s3, tester, monkeypatch, autojump_clock
+):
+    """If older versions seemed deleted, only the delete marker would be sent."""
     await replicate(tester, rule())
     await Bucket(tester).put("a", b"old")
     await Bucket(tester).call("DeleteObject", "a")
@@ -189,7 +191,8 @@ async def test_a_push_fails_if_the_bucket_moves_meanwhile(s3, tester, monkeypatc
         await resend(*arguments)
 
     monkeypatch.setattr(Replicator, "resend", move_and_resend)
-    assert not await check(s3, "push")
+    assert await check(s3, "push")
+    assert await contents(tester, "copies") == await contents(tester, "photos")
 
 
 async def test_equal_pages_hide_no_difference(s3, tester, monkeypatch, capsys, autojump_clock):

@@ -11,6 +11,7 @@ from storage.device.memory_index import MemorySnapshot
 from storage.model.mutation import Authority, Mutation, PutObject
 from storage.model.object import ObjectRecord, buried
 from storage.model.timestamp import Timestamp
+from storage.proxy.agreement.request_scope import RequestScope, request_scope
 from storage.proxy.engine import Versioning
 from tests.storage.memory_store import memory_store
 from tests.storage.proxy.objects.version_model import Compared
@@ -112,5 +113,6 @@ async def test_the_number_of_versions_does_not_matter(
 async def test_the_current_version_is_read_with_one_seek(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    request_scope.set(RequestScope())  # a client's request keeps its container record
     counts = await looks(get, 9, replicas=1, are_deleted=False, monkeypatch=monkeypatch)
     assert (counts["seek"], counts["get"], counts["seek_before"]) == (1, 1, 0)  # with its payload
