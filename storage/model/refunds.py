@@ -1,6 +1,6 @@
 """A device's notes of replaced records whose parts or tier objects still count, version 1.
 
-A note is written in the transaction that replaces the record; `storage.proxy.quotas.refunds` acts
+A note is written in the transaction that replaces the record; `storage.proxy.objects.refunds` acts
 on it. Notes are in the table `due`, after all of its times, where older releases never look.
 """
 

@@ -58,6 +58,7 @@ from storage.proxy.objects.move_follower import FollowedPayload, MoveFollower
 from storage.proxy.objects.objects import Objects
 from storage.proxy.objects.policy_migration import NameMigration
 from storage.proxy.objects.put import NewObject, Puts
+from storage.proxy.objects.refunds import Refunds
 from storage.proxy.objects.stored import StoredPayloads
 from storage.proxy.objects.tier_objects import TierObjects
 from storage.proxy.objects.tier_reading import TierReader
@@ -68,7 +69,6 @@ from storage.proxy.payloads.sealed import NoKeys, OpenSealed, SealKeys
 from storage.proxy.policy_moves import OpenEither, change_at_home
 from storage.proxy.quotas.ledger import Ledgers
 from storage.proxy.quotas.quotas import Quotas
-from storage.proxy.quotas.refunds import Refunds
 from storage.proxy.quotas.usage import Usages
 from storage.proxy.registers.listing_repair import ListingRepair
 from storage.proxy.registers.records import assemble

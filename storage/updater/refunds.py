@@ -1,4 +1,4 @@
-"""Settles the refunds that no request has collected; see `storage.proxy.quotas.refunds`."""
+"""Settles the refunds that no request has collected; see `storage.proxy.objects.refunds`."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from atoll.concurrency import gather
 from storage.duties.failures import isolate
 from storage.model.refunds import Refund
 from storage.placement.epochs import Epochs
-from storage.proxy.quotas.refunds import NOTES_AT_ONCE, PAGE
+from storage.proxy.objects.refunds import NOTES_AT_ONCE, PAGE
 from storage.proxy.store import Store
 from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError

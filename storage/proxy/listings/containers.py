@@ -51,7 +51,7 @@ from storage.proxy.registers.routing import Location
 from storage.replica import reads
 
 CollectRefunds = Callable[[str, str], Awaitable[None]]
-"""Settles the refunds of an account's bucket; see `storage.proxy.quotas.refunds`."""
+"""Settles the refunds of an account's bucket; see `storage.proxy.objects.refunds`."""
 
 
 class Containers:

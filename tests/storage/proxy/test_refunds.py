@@ -160,8 +160,8 @@ async def test_a_store_that_cannot_tell_asks_for_a_retry(fault, autojump_clock, 
 
 
 async def test_many_readers_settle_many_pages_at_once(autojump_clock, monkeypatch):
-    monkeypatch.setattr("storage.proxy.quotas.refunds.PAGE", 2)
-    monkeypatch.setattr("storage.proxy.quotas.refunds._PARTS_PAGE", 1)
+    monkeypatch.setattr("storage.proxy.objects.refunds.PAGE", 2)
+    monkeypatch.setattr("storage.proxy.objects.refunds._PARTS_PAGE", 1)
     async with limited(limit=10**6, devices=3) as env:
         for key in "abcdef":
             await parts(env, key)
