@@ -15,8 +15,9 @@ from storage.model.errors import (
     LockedError,
 )
 from storage.model.index import Index, IndexFailedError
-from storage.model.listing import Query
+from storage.model.listing import Entry, Query
 from storage.model.object import NULL_VERSION
+from storage.model.reserved import bucket_of_hidden
 from storage.model.seal import DamagedError
 from storage.model.version_rows import VersionQuery
 from storage.proxy.garbage import EmptyContainer, ListedObject, Proof
@@ -33,13 +34,29 @@ async def reap(store: Store, indexes: Iterable[Index]) -> int:
     reaped = 0
     for account in _dead_accounts(indexes):
         with isolate(f"account {account.name}"):
-            for entry in await store.accounts.entries_of(account, Query(limit=PAGE)):
+            for entry in await _next_containers(store, account):
                 with isolate(f"container {account.name}/{entry.name}"):
                     container = await store.container(account.name, entry.name)
                     if container is None:
                         continue  # gone already; only its report to the account is missing
                     reaped += await _reap_container(store, account, container)
     return reaped
+
+
+async def _next_containers(store: Store, account: AccountRecord) -> list[Entry]:
+    """Return a page of an account's containers, without the hidden ones of its buckets.
+
+    The sweeper purges those once their bucket is gone. Until then they are needed: an object may be
+    locked, or the account may be created again.
+    """
+    entries: list[Entry] = []
+    marker = ""
+    while True:
+        page = await store.accounts.entries_of(account, Query(PAGE, marker))
+        entries += [entry for entry in page if not bucket_of_hidden(entry.name)]
+        if len(page) < PAGE or len(entries) >= PAGE:
+            return entries[:PAGE]
+        marker = page[-1].name
 
 
 async def _reap_container(store: Store, account: AccountRecord, container: ContainerRecord) -> int:

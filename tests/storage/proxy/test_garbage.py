@@ -98,7 +98,8 @@ async def test_only_the_parts_that_a_client_deletes_bypass_the_trash(autojump_cl
         elif end == "account":
             await env.complete(upload, parts)
             await store.delete_account(ACCOUNT)
-            await reap(store, [env.memory.devices[0].index])
+            for _ in range(2):  # the second round deletes the bucket
+                await reap(store, [env.memory.devices[0].index])
             await sweep(env)
         else:
             await env.complete(upload, parts)
