@@ -26,6 +26,7 @@ from storage.simulation.activity import Activity, RunContext
 from storage.simulation.checker import ViolationError
 from storage.simulation.inspection import expect
 from storage.simulation.process import OperationCutError
+from storage.simulation.sites.failover import Failover
 
 ACCOUNT, CONTAINER = "AUTH_rows", "falsified"
 FALSIFIED = "listing rows are falsified"
@@ -73,7 +74,8 @@ class WrongRows(Activity):
     @classmethod
     def is_wanted(cls, run: RunContext) -> bool:
         """Leave out runs with a standby, whose comparisons trust the listings."""
-        return run.draws(FALSIFIED, SHARE) and not run.cluster.shape.is_paired
+        has_standby = run.cluster.shape.is_paired or Failover.is_wanted(run)
+        return run.draws(FALSIFIED, SHARE) and not has_standby
 
     async def prepare(self, day: int) -> None:
         """Falsify the rows, and let them grow old enough to be audited."""
