@@ -32,6 +32,8 @@ from storage.simulation.checker import ViolationError
 from storage.simulation.faults import Commit
 from storage.simulation.stored import Copies, Stored
 
+RECORD, PAYLOAD = "its record", "its payload"
+
 
 class Durability(Activity):
     """Follows all acknowledged writes, and checks those that a commit concerns."""
@@ -131,17 +133,20 @@ class Durability(Activity):
     ) -> str:
         """Return what a write lacks; empty if nothing."""
         copies = versions.get(record.version_id, {})
-        loss = "its record"
-        if any(copy.changed > record.changed for copy in copies.values()):
-            loss = ""  # a write in progress may replace the only copy that a fault has left
+        loss = RECORD
         for (policy, device), copy in copies.items():
             if copy.is_data and is_same_payload(copy, record):
                 loss = self._find_payload_loss(
                     stored, object_prefix(policy, name_hash), device, copy
                 )
                 if not loss:
-                    break
-        return loss
+                    return ""
+        # Faults may leave one copy. A write in progress may replace it, but must then take effect.
+        is_being_replaced = any(
+            copy.changed > record.changed and not (copy.is_data and is_same_payload(copy, record))
+            for copy in copies.values()
+        )
+        return "" if is_being_replaced and loss in (RECORD, PAYLOAD) else loss
 
     def _find_payload_loss(
         self, stored: Stored, prefix: bytes, device: int, record: ObjectRecord
@@ -159,14 +164,14 @@ class Durability(Activity):
                     return f"fragment {number}"
             return ""
         if record.location.where == Where.DAMAGED:
-            return "" if self._cluster.faults.counts["bits rot"] else "its payload"
+            return "" if self._cluster.faults.counts["bits rot"] else PAYLOAD
         snapshot, machine = snapshots[device], self._cluster.machine_of(device)
         exists = (
             snapshot.get("inline", payload_id) is not None
             or pack_index.find_place(snapshot, payload_id) is not None
             or machine.folder(device).payloads.path(payload_id) in machine.disk.files
         )
-        return "" if exists else "its payload"
+        return "" if exists else PAYLOAD
 
     def _tier_hash(self, record: ObjectRecord) -> bytes:
         target = tier_object_of(record)
