@@ -14,24 +14,26 @@ import trio
 
 from storage.duties.duty import free_duty
 from storage.duties.failures import EXPECTED
-from storage.fleet.container_mover import ContainerMover, Tell
+from storage.fleet.container_mover import ContainerMover
 from storage.fleet.fence import Fence
 from storage.fleet.move_orders import Order, give_order, open_orders
-from storage.model.container import TABLE, read_container
+from storage.model.container import TABLE, ContainerRecord, read_container
 from storage.model.reserved import SYSTEM_ACCOUNT
 from storage.node.report import ask_supervisor
 from storage.proxy.store import Store
 from storage.simulation.activity import Activity, RunContext
 from storage.simulation.checker import VERSIONED, ViolationError
 from storage.simulation.doors.exchange import ACCOUNT
+from storage.simulation.faults import TRANSIENT_KINDS
 from storage.simulation.machine import DATA_FOLDER, Worker
 from storage.simulation.process import OperationCutError
 from storage.simulation.stored import Stored
 
 PAUSE_S_MAX = 2.0
-RIVAL_PAUSE_S_MAX = 6.0
-RIVAL_STALL_S_MAX = 30.0
+RIVAL_PAUSE_S_MAX = 4.0
 RIVAL_STALL_RATE = 0.7
+CALM_SHARE = 0.5
+"""These runs have no crashes or outages, which rarely let a second move begin."""
 MOVE_S_MAX = 200
 _PASSING = (*EXPECTED, OperationCutError)
 
@@ -42,6 +44,18 @@ class _Rival(ContainerMover):
     def _leads(self, order: Order) -> bool:
         return True
 
+    async def _fence(self, order: Order, containers: list[ContainerRecord]) -> None:
+        """Often stall until the policy has changed; the keeper has then waited for this fence."""
+        store, known = self._store, containers[0]
+        if store.world.random.random() >= RIVAL_STALL_RATE:
+            return await super()._fence(order, containers)
+        while True:
+            await trio.sleep(PAUSE_S_MAX)
+            with suppress(*EXPECTED):
+                current = await store.container(known.account, known.name)
+                if current is None or current.policy != known.policy:
+                    return None
+
 
 class PolicyMoves(Activity):
     """The moves of a run."""
@@ -50,6 +64,10 @@ class PolicyMoves(Activity):
         super().__init__(run)
         self._cluster = run.cluster
         self._random = run.random
+        self._rivals: trio.Nursery  # exists only while the run lasts
+        self._moving: tuple[str, str] | None = None
+        if run.draws("calm moves", CALM_SHARE):
+            run.cluster.faults.kinds -= set(TRANSIENT_KINDS)
         run.cluster.need_jobs("mover")
 
     @classmethod
@@ -57,13 +75,19 @@ class PolicyMoves(Activity):
         """Return whether the cluster has moves."""
         return run.cluster.shape.has_moves
 
+    async def background(self) -> None:
+        """Own the rivals, whose stalls may outlast a day."""
+        async with trio.open_nursery() as self._rivals:
+            await trio.sleep_forever()
+
     async def disturb(self) -> None:
         """Keep one container on the move, until cancelled."""
         await trio.sleep(self._random.random() * PAUSE_S_MAX)
         containers = self._containers()
-        account, name = containers[self._random.randrange(len(containers))]
+        self._moving = self._moving or containers[self._random.randrange(len(containers))]
+        account, name = self._moving
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._start_rivals, nursery)
+            nursery.start_soon(self._start_rivals)
             while True:
                 with suppress(*_PASSING):
                     await self._any_worker().request(partial(self._order, account, name))
@@ -97,10 +121,10 @@ class PolicyMoves(Activity):
                 self._run.outcomes["move ordered"] += 1
                 self._run.note("operator", f"moves {order.place} to policy {order.policy}")
 
-    async def _start_rivals(self, nursery: trio.Nursery) -> None:
+    async def _start_rivals(self) -> None:
         while True:
             await trio.sleep(self._random.random() * RIVAL_PAUSE_S_MAX)
-            nursery.start_soon(self._compete, self._any_worker())
+            self._rivals.start_soon(self._compete, self._any_worker())
 
     async def _compete(self, worker: Worker) -> None:
         if (node := worker.node) is None:
@@ -108,13 +132,8 @@ class PolicyMoves(Activity):
         world = node.store.world
         fence = Fence(world, node, node.folder.rings, ask_supervisor(world, DATA_FOLDER))
 
-        async def wait(tell: Tell) -> None:
-            if self._random.random() < RIVAL_STALL_RATE:
-                await trio.sleep(self._random.random() * RIVAL_STALL_S_MAX)
-            await fence.wait(tell)
-
         spend = free_duty(world.clock).spend
-        rival = _Rival(node.store, node.placement, node.replicas, node.epochs, wait, spend)
+        rival = _Rival(node.store, node.placement, node.replicas, node.epochs, fence.wait, spend)
         with suppress(*_PASSING):
             await worker.call(lambda _: rival.run_once())
 

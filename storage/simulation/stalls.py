@@ -34,7 +34,7 @@ KEEPER_STALL_S_MAX = 4 * REQUEST_DEADLINE_S
 REQUEST_STALL_S_MAX = REQUEST_DEADLINE_S / 2
 REQUEST_STALLS_MAX = 3
 """Of each kind in a day, because the day lasts until the stalled clients have finished."""
-DELETION_RATE, WRITER_RATE = 0.25, 0.2
+DELETION_RATE, WRITER_RATE = 0.5, 0.2
 DESTRUCTIVE = (
     mutation.WithdrawObject,
     mutation.DropFragments,
