@@ -119,6 +119,7 @@ async def test_parts_whose_object_was_briefly_invisible_stay(autojump_clock, mon
         sweeper = PartSweeper(env.memory.world, env.store, env.placement, indexes, AGE_S)
         with monkeypatch.context() as patch:
             patch.setattr(sweeper._reclaimer, "composites_of", blind := AsyncMock(return_value=[]))
+            patch.setattr(env.store, "all_copies", blind)
             for _ in range(8):
                 await sweeper.run_once()
         assert blind.called
