@@ -35,6 +35,7 @@ from storage.sites.walk import collections
 
 PAGE = 16
 """An upload may have 10,000 parts with long names."""
+COPY_CLAIM = "copy"
 
 
 async def list_uploads(engine: Engine, bucket: ContainerRecord, marker: Sequence[str]) -> list[Any]:
@@ -106,7 +107,8 @@ class UploadCopy:
             await ensure_container(store, account, uploads_of(bucket), policy)
             parts = await ensure_container(store, account, parts_of(bucket), policy)
             copied = await self._prune(bucket, upload, names)
-            await Uploads(store).create(bucket, upload)
+            # If this write stalls past a promotion, it reopens what a client has completed since.
+            await Uploads(store).create(bucket, upload._replace(claim=COPY_CLAIM))
         missing = [name for name in names if original_name(name) not in copied]
         await gather(partial(self._part, parts), missing, PARTS_AT_ONCE)
 
@@ -118,15 +120,29 @@ class UploadCopy:
     async def _prune(
         self, bucket: ContainerRecord, upload: Upload, names: Sequence[str]
     ) -> set[str]:
-        """Delete the parts that the copy cannot use; return the original names of the others."""
+        """Delete the parts that the copy cannot use; return the original names of the others.
+
+        They bypass the trash, which would restore them to the open upload after the promotion.
+        """
         parts = Parts(self._store)
-        stored = await parts.identify(bucket, await parts.of_upload(bucket, upload.key, upload.id))
+        stored = await parts.records(bucket, await parts.of_upload(bucket, upload.key, upload.id))
+        copied = {original_name(part.name) for part in stored}
         local = await Uploads(self._store).find(bucket, upload.key, upload.id)
-        # If the upload has ended here, a stalled clean-up may still delete any of its parts.
-        usable = set(map(original_name, names)) if local and not local.completion else set()
+        if local is None or local.completion is not None:
+            names = ()  # it has ended here, so a stalled clean-up may still delete any of its parts
+        elif copied.difference(map(original_name, names)):
+            names = await self._list_again(bucket, upload)  # another run may have copied new parts
+        usable = copied.intersection(map(original_name, names))
         unusable = [part for part in stored if original_name(part.name) not in usable]
-        await self._store.collector.collect(unusable, partial(self._is_standby, bucket))
-        return usable & {original_name(part.name) for part in stored}
+        if unusable and await self._is_standby(bucket):
+            await parts.drop(bucket, unusable)
+        return usable
+
+    async def _list_again(self, bucket: ContainerRecord, upload: Upload) -> Sequence[str]:
+        """Return the names of the parts that an upload has at the primary now."""
+        subject, just_before = Subject(bucket.account, bucket.name), (upload.key, upload.id[:-1])
+        page = await self._primary.call("uploads", subject, just_before)
+        return next((names for _, upload_id, *_, names in page if upload_id == upload.id), ())
 
     async def _part(self, parts: ContainerRecord, name: str) -> None:
         """Copy a part under a new name, which no clean-up can have chosen."""

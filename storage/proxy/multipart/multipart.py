@@ -257,7 +257,7 @@ class Multipart:
                 await self.reclaim_parts(bucket.account, bucket.name, upload.key, upload.id)
             raise
         older = [one for one in listed if one.written < record.created]
-        if older and now.state is UploadState.OPEN:
+        if older and now.owns_parts:
             await self._parts.drop(bucket, older)
         return record
 
@@ -381,11 +381,13 @@ class Multipart:
         if held.state is UploadState.CLAIMED and not held.lease_ms:
             return  # a failed completion's record may still be on its way, so the sweep decides
         attempts = await self._parts.of_upload(bucket, key, upload_id)
-        if held.state is UploadState.OPEN and all(part.written < aborted for part in attempts):
+        if held.owns_parts and all(part.written < aborted for part in attempts):
             await self._parts.drop(bucket, attempts)
-        else:  # a completion may have used them, or a switch of sites has copied the upload again
-            with suppress(UnavailableError):  # the sweep removes what is left
-                await self.reclaim_parts(bucket.account, bucket.name, key, upload_id)
+            return
+        # A completion may have used them, or a switch of sites has copied the upload again.
+        free = self._reclaimer.release if held.state is UploadState.OPEN else self.reclaim_parts
+        with suppress(UnavailableError):  # the sweep removes what is left
+            await free(bucket.account, bucket.name, key, upload_id)
 
     async def _claim(
         self, bucket: ContainerRecord, held: Upload, selection: PartSelection

@@ -75,7 +75,7 @@ class Upload(NamedTuple):
         initiator: who began it, as the front door says.
         plan: the checksum that the object will have.
         state: see `UploadState`.
-        claim: identifies one claim.
+        claim: identifies one claim. An open upload has one only if it is another site's copy.
         lease_ms: when the claim expires, in milliseconds since 1970.
         forget_at_s: when a completed upload is forgotten, in seconds since 1970.
         record: the record that stores this state; None if it is not stored yet.
@@ -98,6 +98,11 @@ class Upload(NamedTuple):
     def changed(self) -> bytes:
         """The timestamp of this state."""
         return b"" if self.record is None else self.record.modified
+
+    @property
+    def owns_parts(self) -> bool:
+        """Whether it is certain that no completion has made an object of its parts."""
+        return self.state is UploadState.OPEN and not self.claim
 
     @property
     def initiated_ms(self) -> int:

@@ -14,6 +14,7 @@ from storage.proxy.multipart.uploads import Uploads
 from storage.sites.uploads import UploadCopy
 from tests.distinct import distinct_bytes
 from tests.storage.pauses import paused
+from tests.storage.proxy.test_garbage import enable_trash, trashed
 from tests.storage.sites import test_standby
 
 pytestmark = pytest.mark.slow
@@ -92,3 +93,44 @@ async def test_a_second_run_copies_only_new_parts(sites, autojump_clock):
     await add_part(a, upload, 2)
     await copy_uploads(b)
     assert (await list_parts())[:-1] == [first]
+
+
+async def test_an_outdated_listing_spares_what_another_run_has_copied(sites, autojump_clock):
+    a, b = sites
+    upload, first = await start(a)
+    await b.follow(a)
+    async with paused(partial(copy_uploads, b), UploadCopy, "_upload"):
+        second = await add_part(a, upload, 2)
+        await copy_uploads(b)
+    await b.operations.promote()
+    assert await finish(b, upload, [first, second]) == DATA
+
+
+async def test_a_replaced_part_does_not_return_from_the_trash(sites, autojump_clock):
+    a, b = sites
+    enable_trash(b.s3.memory)
+    upload, _ = await start(a)
+    await b.follow(a)
+    await copy_uploads(b)
+    await add_part(a, upload, 1)
+    await b.operations.switch()
+    assert not any([await b.store.trash.review(entry) for entry in trashed(b.s3.memory)])
+    bucket = await b.store.container("AUTH_test", "photos")
+    assert len(await Parts(b.store).of_upload(bucket, "key", upload["UploadId"])) == 1
+
+
+@pytest.mark.parametrize("resends_part", [False, True])
+async def test_an_upload_that_a_stalled_copy_reopens_keeps_its_object(
+    sites, autojump_clock, resends_part
+):
+    a, b = sites
+    upload, part = await start(a)
+    await b.follow(a)
+    await copy_uploads(b)
+    async with paused(partial(copy_uploads, b), Uploads, "create"):
+        await b.operations.promote()
+        await finish(b, upload, [part])
+    if resends_part:
+        await add_part(b, upload, 1)
+    await b.call("AbortMultipartUpload", "key", **upload)
+    assert await b.get("key") == DATA[:1000]
