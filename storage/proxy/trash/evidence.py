@@ -70,7 +70,9 @@ class Evidence:
         if not all(one in tombstones or _is_outdated(one, record, deleted) for one in versions):
             return None
         if not is_replaced:
-            is_needed = not tombstones and await self._is_listed(container, record)
+            # A failed write may be listed for a while. It must not replace an acknowledged one.
+            has_failed = len(versions) >= blocking(len(self._writes.name(home, record.name).voters))
+            is_needed = not (tombstones or has_failed) and await self._is_listed(container, record)
         elif bucket_of_hidden(container.name):
             # Only its tombstone shows that an upload was not restored and then aborted.
             is_known = bool(tombstones) or not is_uploads(container.name)

@@ -342,3 +342,26 @@ async def test_ordinary_requests_leave_the_trash_alone(autojump_clock, bucket, m
     await bucket.store.delete_object(await bucket.container(), "o")
     assert [await bucket.get("o"), await bucket.get("never")] == [None, None]
     assert bucket.total("last_sequence") == 0
+
+
+@pytest.mark.parametrize("policy", [CODED])
+async def test_a_listed_write_that_failed_replaces_nothing(autojump_clock, bucket):
+    old, where = await bucket.put("o", DATA), await bucket.where()
+    await trio.sleep(1)
+    writes, now = bucket.store.records.writes, bucket.memory.clock.now()
+    # Its rows reached a majority, its record only a former voter, and its fragments were freed.
+    failed = old._replace(write_id=now, created=now, changed=now)
+    target = writes.target(await bucket.container(), "o")
+    await writes.list(target, [target.rows.current(failed, now)])
+    (former,) = (one for one in bucket.replicas if one.number not in where.voters)
+    await former.take([PutObject(CODED, where.hash, failed, authority=Authority.PEER)], 5)
+    await former.take([TrashObject(CODED, where.hash, now, now)], 5)
+    assert bucket.total("last_sequence") == 1
+    assert (await bucket.review(), await bucket.get("o")) == (0, DATA)
+
+
+async def test_a_review_reports_the_devices_that_it_could_not_check(autojump_clock, bucket):
+    review = bucket.reviewer()
+    bucket.replicas[2].failed = "pulled"
+    await review.run_whole()
+    assert list(review.failures) == [2]
