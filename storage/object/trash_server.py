@@ -19,6 +19,7 @@ from storage.model.mutation import (
     Status,
 )
 from storage.model.object import Where, object_prefix
+from storage.model.seal import DamagedError
 from storage.model.trash import TrashEntry, is_trashed_by, read_entry
 from storage.model.versions import find_version
 from storage.object import fragment_server, server
@@ -86,8 +87,11 @@ def purge(txn: Transaction, entry: TrashEntry) -> None:
     _PURGED.reached()
     txn.trash.forget(txn.batch, entry.name)
     description = {"place": entry.prefix.hex(), "write": entry.write_id.hex()}
-    if find_reference(txn.batch, entry.name, description) is not None:
-        return
+    try:
+        if find_reference(txn.batch, entry.name, description) is not None:
+            return
+    except DamagedError:
+        return  # the payload may be in use, and the later entries must still expire
     if entry.record is None:
         remove_file(txn, entry.name)
     elif entry.record.location.where != Where.FRAGMENTS:

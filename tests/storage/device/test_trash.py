@@ -254,3 +254,16 @@ def test_golden_entry():
         b"to\x00\x00\x00\x00\x00\x00\x00\x07": "1043ea9d81ea6b90c4016e",
         b"tnhrn": "ed2a970ffcb36c4cc0",
     }
+
+
+async def test_a_damaged_record_does_not_keep_other_entries_from_expiring(autojump_clock):
+    device = TrashDevice()
+    device.store_and_trash(1)
+    for n in (1, 2):
+        device.store(n)
+    device.store_and_trash(3)
+    with device.index.batch() as batch:
+        batch.put("objects", batch.seek("objects", b"")[0], b"rot" * 9)
+    await trio.sleep(AGE_S)
+    device.tidy()
+    assert (set(images(device.payloads)), device.totals().size_bytes) == ({stamp(1), stamp(2)}, 0)
