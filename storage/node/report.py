@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any
 
@@ -160,7 +161,14 @@ def spaces_of(reports: Iterable[Report | None]) -> dict[int, DeviceSpace]:
     """Return the space of each running device that reports it."""
     roles = (one for report in reports if report is not None for one in report["roles"])
     disks = (one["status"] for one in roles if one["role"] == "disk" and one["phase"] == "running")
-    return {int(one["device"]): space_in(one) for one in disks if one.get("total_bytes")}
+    statuses = {int(one["device"]): one for one in disks if one.get("total_bytes")}
+    trash_bytes: Counter[str] = Counter()  # a device also gains what others free in its file system
+    for status in statuses.values():
+        trash_bytes[space_in(status).file_system] += status.get("trash_bytes", 0)
+    return {
+        number: space_in({**status, "trash_bytes": trash_bytes[space_in(status).file_system]})
+        for number, status in statuses.items()
+    }
 
 
 def space_in(status: Report) -> DeviceSpace:

@@ -243,13 +243,18 @@ class Copies:
 
     async def _room(self, _: Buffer) -> Reply:
         cluster, segment_bytes, free, exact = self.cluster, self.layout.size_bytes, [], b""
+        measured: list[tuple[str, int]] = []
+        trash_bytes: dict[str, int] = {}  # by file system, like the free space
         for number, files in list(self.devices().items()):
             if cluster.is_sound(Site(cluster.node, number)):
                 with suppress(*ERRORS):
                     name = await files.work.read(cluster.file_system, number)
-                    size = await files.free_bytes() + cluster.trash_bytes(number)
-                    free.append((name, max(0, size // segment_bytes - MARGIN) * segment_bytes))
-                    exact += struct.pack("<Q", max(0, size - OVERWRITE_MARGIN * segment_bytes))
+                    measured.append((name, await files.free_bytes()))
+                    trash_bytes[name] = trash_bytes.get(name, 0) + cluster.trash_bytes(number)
+        for name, free_bytes in measured:
+            size = free_bytes + trash_bytes.get(name, 0)
+            free.append((name, max(0, size // segment_bytes - MARGIN) * segment_bytes))
+            exact += struct.pack("<Q", max(0, size - OVERWRITE_MARGIN * segment_bytes))
         return Reply(free, exact)
 
 

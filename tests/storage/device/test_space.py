@@ -70,3 +70,13 @@ def test_devices_of_an_older_node_share_nothing() -> None:
     report = {"roles": [{"role": "disk", "phase": "running", "status": one} for one in statuses]}
     spaces = spaces_of([report, None])
     assert spaces[0].file_system != spaces[1].file_system
+
+
+def test_a_ring_change_may_use_all_the_trash_of_a_file_system() -> None:
+    space = {"total_bytes": 100 * GIB, "free_bytes": 20 * GIB, "trash_bytes": 30 * GIB}
+    statuses = [space | {"device": n, "file_system": name} for n, name in enumerate("aab")]
+    report = {"roles": [{"role": "disk", "phase": "running", "status": one} for one in statuses]}
+    spaces = spaces_of([report])
+    assert not find_overfull({0: 69 * GIB, 2: 39 * GIB}, spaces)
+    assert find_overfull({0: 71 * GIB}, spaces)
+    assert find_overfull({2: 41 * GIB}, spaces)

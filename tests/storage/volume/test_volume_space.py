@@ -83,3 +83,16 @@ async def test_a_trim_frees_space_on_a_device_that_others_have_filled(
         await trio.sleep(10)
         assert await node.volumes.cluster.segments.size_bytes() < stored_bytes - 55 * BLOCK_BYTES
         assert await node.read(export) == [1]
+
+
+@pytest.mark.parametrize("devices", [1, 2])
+async def test_the_trash_counts_as_free_space(autojump_clock, monkeypatch, devices):
+    async with nodes(layout=SHORT) as (node,):
+        copies, trash_bytes = node.volumes.copies, 8 * SHORT.size_bytes
+        files = copies.devices()[node.machine.site.device]
+        monkeypatch.setattr(copies, "devices", lambda: dict.fromkeys(range(devices), files))
+        monkeypatch.setattr(copies.cluster, "file_system", lambda _: "shared")
+        monkeypatch.setattr(copies.cluster, "is_sound", lambda _: True)
+        before = await copies.free_bytes()
+        monkeypatch.setattr(copies.cluster, "trash_bytes", lambda _: trash_bytes)
+        assert await copies.free_bytes() == before + devices * trash_bytes
