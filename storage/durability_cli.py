@@ -123,23 +123,18 @@ def fsck(data: Path, as_json: bool, no_payloads: bool, read_only: bool) -> None:
 
 def _review_trash(data: Path) -> None:
     """Restore what is needed from the trash of all devices, if a cloud is running."""
-    from storage.auditor.trash_review import TrashReview
-    from storage.duties.duty import free_duty
-    from storage.node.running import Running, run_on_cloud
-
-    async def review(running: Running) -> int:
-        node, duty = running.node, free_duty(running.world.clock)
-        return await TrashReview(
-            node.store, node.replicas.values(), node.epochs, duty, 0
-        ).run_whole()
+    from storage.auditor.trash_review import review_cluster
+    from storage.node.running import run_on_cloud
 
     try:
-        restored = run_on_cloud(data, review)
+        restored, failures = run_on_cloud(data, lambda running: review_cluster(running.node))
     except NotRunningError:
         return
     except OperatorError as error:
         click.echo(f"atoll: the trash was not checked: {error}", err=True)
         return
+    for failure in failures:
+        click.echo(f"atoll: {failure}", err=True)
     if restored:
         click.echo(f"atoll: objects restored from the trash: {restored}", err=True)
 

@@ -27,6 +27,7 @@ from atoll.master_secrets import REREAD_S, current_version
 from atoll.together import together
 from storage.administration.calls import ask_own, call, call_each, node_names
 from storage.administration.key_scan import KINDS, UNENCRYPTED, Action
+from storage.auditor.trash_review import review_cluster
 from storage.fleet.agreement import fingerprint
 from storage.fleet.fence import Fence
 from storage.model.features import ADMINISTRATION
@@ -175,13 +176,14 @@ class Rotation:
         _refuse([*keys.problems, *keys.lagging])
         if not (was_moving := self._moving()):
             await self._revoke(keys.states)
+        unchecked = await self._review_trash()
         census = await self._scan(keys, Action.REWRAP_OWN)
         for attempt in range(PASSES_MAX):
             if not census.outdated():
                 break
             await trio.sleep(attempt * PAUSE_S)  # stale copies wait for repair
             census = await self._scan(keys, Action.REWRAP_ALL)
-        return census._replace(gaps=census.gaps or was_moving)
+        return census._replace(gaps=census.gaps or was_moving or unchecked)
 
     async def retire(self, *, preview: bool) -> list[int]:
         """Erase the older versions of the cluster's key if nothing needs them; return them."""
@@ -189,10 +191,12 @@ class Rotation:
         _refuse([*keys.problems, *keys.lagging, *self._moving()])
         own = {key: state for key, state in keys.states.items() if key[0] == CLUSTER_KEY}
         old = sorted(version for (_, version), state in own.items() if state == OLD)
+        unchecked: list[str] = []
         if old and not preview:
             await self._revoke(own)
+            unchecked = await self._review_trash()
         census = await self._scan(keys, Action.COUNT)
-        _refuse(census.gaps)
+        _refuse(census.gaps or unchecked)
         if count := census.outdated(CLUSTER_KEY):
             raise OperatorError(
                 f"{count} data keys still need an old version; run: atoll encryption rewrap"
@@ -200,6 +204,11 @@ class Rotation:
         if old and not preview:
             await self._deliver("retire-master-secrets", max(old) + 1)
         return old
+
+    async def _review_trash(self) -> list[str]:
+        """Restore wrongly deleted records, which a scan would miss; return what was not checked."""
+        self._progress("Checking the trash")
+        return (await review_cluster(self.running.node))[1]
 
     async def _revoke(self, states: Mapping[tuple[str, int], str]) -> None:
         """Have all devices refuse new writes under the old versions, once older requests end."""

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from atoll.ticking import rest
-from storage.duties.duty import Duty
+from storage.duties.duty import Duty, free_duty
 from storage.model.errors import StoreError
 from storage.model.features import TRASH
 from storage.node.node import Node
@@ -31,6 +31,9 @@ class TrashReview:
 
     Args:
         age_s: how long the trash keeps an entry.
+
+    Attributes:
+        failures: by device, the last reason why an entry could not be checked.
     """
 
     def __init__(
@@ -47,6 +50,7 @@ class TrashReview:
         self._checked = dict.fromkeys(self._replicas, 0)
         self._rechecked: dict[Replica, int] = {}
         self._restored = 0
+        self.failures: dict[int, str] = {}
 
     async def run_once(self) -> int:
         """Check the next pages; return the number of restores. On cancel: some are checked."""
@@ -83,14 +87,16 @@ class TrashReview:
             return False
         try:
             entries = await replica.read(reads.TRASH_PAGE, cursors[replica])
-        except ReplicaFailedError:
+        except ReplicaFailedError as error:
+            self.failures[replica.number] = str(error)
             return False
         for entry in entries:
             cursors[replica] = entry.sequence  # first, so that no entry can block the others
             try:
                 with self._epochs.request():
                     self._restored += await self._store.trash.review(entry)
-            except StoreError:  # an outage, which other checks report
+            except StoreError as error:
+                self.failures[replica.number] = str(error)
                 self._next_pass_s = min(self._next_pass_s, self._clock.monotonic_s() + RETRY_S)
             await self._duty.spend(0)
         return bool(entries)
@@ -103,3 +109,18 @@ async def review_trash(node: Node, duty: Duty, age_s: float) -> None:
     while True:
         await rest(REVIEW_INTERVAL_S)
         await review.run_once()
+
+
+async def review_cluster(node: Node) -> tuple[int, list[str]]:
+    """Review all devices once; return the number of restores, and what could not be checked.
+
+    On cancel: some entries are checked.
+    """
+    duty = free_duty(node.store.world.clock)
+    replicas = [node.replicas[number] for number in node.follower.rings.devices]
+    review = TrashReview(node.store, replicas, node.epochs, duty, 0)
+    restored = await review.run_whole()
+    return restored, [
+        f"the trash of device {device} was not fully checked: {reason}"
+        for device, reason in review.failures.items()
+    ]
