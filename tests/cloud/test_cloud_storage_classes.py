@@ -21,7 +21,7 @@ def test_objects_move_to_a_policy_that_was_added_later(cloud: RunningCloud) -> N
         assert done.returncode == 0, done.stderr
         return done.stdout
 
-    cloud.start(*FLAGS, *QUICK)
+    cloud.start(*FLAGS, *QUICK, "--set", "storage.trash_age_s=1")
     s3, keys = s3_client(cloud), [f"{number:02}" for number in range(20)]
     s3.create_bucket(Bucket="photos")
     for key in keys:

@@ -293,9 +293,8 @@ def test_a_full_device_gives_room_back(cloud: RunningCloud) -> None:
 @pytest.mark.long
 def test_volumes_are_covered_by_what_covers_objects(cloud: RunningCloud) -> None:
     policies = ("--policy", "3", "--policy", "cold=ec:2+1")
-    cloud.start(
-        "--workers", "1", "--devices", "4", *policies, "--set", "storage.write_deadline_s=5"
-    )
+    settings = ("--set", "storage.write_deadline_s=5", "--set", "storage.trash_age_s=0")
+    cloud.start("--workers", "1", "--devices", "4", *policies, *settings)
     devices, reads = cloud.storage.devices, ("read -D 1 0 8M", "read -D 2 8M 1M")
     ask(cloud, lambda it: it.create("disk", 64 * MIB))
     uri = ask(cloud, lambda it: it.attach("disk", "guest")).uri or ""

@@ -121,9 +121,9 @@ def check_only_leftovers(cluster, paths):
         assert not opened.reasons
         for device in opened.devices:
             own = [path for path in paths if path.is_relative_to(device.payloads.root)]
-            leftovers = Leftovers(device.index, device.payloads, world, 0, remove=lambda _: None)
+            leftovers = Leftovers(device.index, device.payloads, world, 0)
             for path in own:
-                assert leftovers.check([bytes.fromhex(path.name)]) or not path.exists(), path
+                assert leftovers._is_orphan(bytes.fromhex(path.name)) or not path.exists(), path
             assert not list(device.payloads.quarantine.glob("*"))
 
 

@@ -56,7 +56,7 @@ class Primary(Cluster):
     """
 
     base_settings = SETTINGS
-    current_flags = ()
+    current_flags = ("--set", f"storage.trash_age_s={DAY_S}")
 
     def __init__(self, folder: Path) -> None:
         super().__init__(folder, is_forked=False)
