@@ -167,8 +167,7 @@ class ContainerMover:
 
     async def _left(self, order: Order) -> list[ContainerRecord]:
         """Return the containers of an order that have not finished the move."""
-        name_hash = self._store.hasher(order.account, order.container)
-        bucket = await self._store.records.containers.newest(name_hash)
+        bucket = await self._store.trace_container(order.account, order.container)
         if bucket is None:
             return []
         hidden = uploads_of(bucket), parts_of(bucket)

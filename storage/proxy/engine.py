@@ -275,6 +275,9 @@ class Engine(Protocol):
     async def container(self, account: str, container: str) -> ContainerRecord | None:
         """Return a living container's configuration, or None."""
 
+    async def trace_container(self, account: str, container: str) -> ContainerRecord | None:
+        """Return a container's record as a majority has it, even if the container is deleted."""
+
     async def recent_container(self, account: str, container: str) -> ContainerRecord | None:
         """Return what `container` does, from a cache: for requests about objects.
 

@@ -38,6 +38,15 @@ async def find_owner(engine: Engine, account: str, hidden: str) -> ContainerReco
     return bucket if bucket is not None and is_hidden_of(hidden, bucket) else None
 
 
+async def is_owner_deleted(engine: Engine, account: str, hidden: str) -> bool:
+    """Return whether a majority confirms that a hidden container's bucket was deleted.
+
+    A deletion leaves a record. A bucket without one was lost, and an operator may bring it back.
+    """
+    bucket = await engine.trace_container(account, bucket_of_hidden(hidden))
+    return bucket is not None and not (bucket.alive and is_hidden_of(hidden, bucket))
+
+
 async def purge_bucket(engine: Engine, bucket: ContainerRecord) -> int:
     """Delete what a deleted bucket left behind; return the number of deleted objects.
 
@@ -48,7 +57,7 @@ async def purge_bucket(engine: Engine, bucket: ContainerRecord) -> int:
 
 
 async def purge_hidden(engine: Engine, account: str, name: str) -> int:
-    """Delete a hidden container unless a bucket uses it; return the number of deleted objects.
+    """Delete a hidden container of a deleted bucket; return the number of deleted objects.
 
     On cancel: some are deleted.
     """
@@ -59,7 +68,7 @@ async def purge_hidden(engine: Engine, account: str, name: str) -> int:
 
     async def has_no_owner() -> bool:
         nonlocal is_used
-        is_used = await find_owner(engine, account, name) is not None
+        is_used = not await is_owner_deleted(engine, account, name)
         return not is_used
 
     while entries := await engine.list_objects(container, Query(_PAGE, marker)):

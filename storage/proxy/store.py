@@ -186,6 +186,9 @@ class Store:
     async def container(self, account: str, container: str) -> ContainerRecord | None:
         return await self.containers.find(account, container)
 
+    async def trace_container(self, account: str, container: str) -> ContainerRecord | None:
+        return await self.records.containers.newest(self.hasher(account, container))
+
     async def recent_container(self, account: str, container: str) -> ContainerRecord | None:
         return await self.containers.recent(account, container)
 

@@ -142,7 +142,7 @@ class Exports:
             if (account := await store.accounts.newest(store.hasher(subject.account))) is None:
                 return State(ZERO)
             return State(account.latest, account.values if account.alive else None)
-        container = await store.records.containers.newest(store.hasher(*subject[:2]))
+        container = await store.trace_container(*subject[:2])
         if container is None:
             return State(ZERO)
         return State(container.latest, await self._bucket(container) if container.alive else None)

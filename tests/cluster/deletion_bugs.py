@@ -146,9 +146,9 @@ async def purge_by_name(real, engine, bucket):
     is_purging.reset(token)
 
 
-@replaces(hidden_containers, "find_owner")
+@replaces(hidden_containers, "is_owner_deleted")
 async def find_no_owner(real, *arguments):
-    return None if is_purging.get() else await real(*arguments)
+    return is_purging.get() or await real(*arguments)
 
 
 # A keeper whose clock is two hours ahead takes a running upload's fragments for orphans.

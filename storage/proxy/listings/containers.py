@@ -202,7 +202,7 @@ class Containers:
             if held is not None:  # a client that saw the deletion may be ahead of it
                 await self._let_leases_run_out(name_hash)
             generation = 1 if held is None else held.generation + 1
-            return ContainerRecord(
+            record = ContainerRecord(
                 RECORD_VERSION,
                 account,
                 container,
@@ -212,8 +212,12 @@ class Containers:
                 now,
                 ZERO,
                 policy,
-                stamp({**values, NAMING: NAMING_BY_ID} if names_by_id else values, now),
+                stamp(values, now),
             )
+            # If an older bucket's record was lost, its objects return now and need their parts.
+            if not names_by_id or (held is None and await self._payload_containers(record)):
+                return record
+            return _described(record, {NAMING: NAMING_BY_ID}, now)
 
         async with self._key_locks.of(name_hash):
             held = await self._registers.change(name_hash, change)

@@ -265,3 +265,23 @@ async def test_a_bucket_from_before_the_upgrade_keeps_its_hidden_containers():
         assert await stored_policy(s3) == policy(NEW_RULE)
         for key in (*keys, "open"):
             assert (await client.call("GetObject", **HERE, Key=key))["Body"].read() == body_of(key)
+
+
+@pytest.mark.parametrize("is_swept_first", [False, True])
+@pytest.mark.parametrize(("had_ids", "has_ids"), [(False, False), (False, True), (True, True)])
+async def test_a_bucket_whose_record_was_lost_returns_whole(had_ids, has_ids, is_swept_first):
+    async with s3_api(policies=POLICIES) as s3:
+        client, store = s3.clients["test:tester"], s3.memory.store
+        store.features = FixedFeatures([] if had_ids else [BUCKET_IDS])
+        await make_bucket(client)
+        keys = await store_objects(client)
+        with s3.memory.devices[0].index.batch() as batch:  # as a salvage may leave it
+            batch.delete("containers", store.hasher(ACCOUNT, BUCKET))
+        assert await store.container(ACCOUNT, BUCKET) is None
+        store.features = FixedFeatures([] if has_ids else [BUCKET_IDS])
+        if is_swept_first:
+            await sweep(s3)
+        await make_bucket(client)
+        await sweep(s3)
+        for key in keys:
+            assert (await client.call("GetObject", **HERE, Key=key))["Body"].read() == body_of(key)
