@@ -43,6 +43,7 @@ from storage.proxy.multipart.parts import upload_prefix
 from storage.proxy.multipart.uploads import Uploads
 from storage.proxy.objects.amendments import Amendments
 from storage.proxy.policy_moves import change_at_home
+from storage.proxy.registers.reachable import for_reader
 from storage.replica import reads
 
 PAGE: Final = 256
@@ -73,6 +74,7 @@ class Refunds:
         if is_reserved(account) or not self._engine.features.is_active(REFUNDS):
             return
         scope, after = refund_scope(account, bucket), b""
+        token = for_reader.set(False)  # a refund is final, so no minority may answer for it
         try:
             with trio.fail_after(DEADLINE_S):
                 while after := await self._collect_page(scope, after):
@@ -81,6 +83,8 @@ class Refunds:
             raise UnavailableError(
                 f"deleted objects may still count in {account}/{bucket}"
             ) from error
+        finally:
+            for_reader.reset(token)
 
     async def try_collect(self, account: str, bucket: str = "") -> None:
         """Do what `collect` can, for a reader that prefers a high usage to an error."""

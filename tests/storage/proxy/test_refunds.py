@@ -1,6 +1,7 @@
 """The parts and tier objects of a replaced object stop counting at once, but stay readable."""
 
 from contextlib import asynccontextmanager
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
@@ -14,6 +15,7 @@ from storage.model.refunds import refund_of
 from storage.model.row import STORAGE_CLASS
 from storage.placement.epochs import Epochs
 from storage.proxy.engine import Attributes, Versioning
+from storage.proxy.registers.reachable import for_reader
 from storage.replica import reads
 from storage.replica.interface import ReplicaFailedError
 from storage.updater.refunds import RefundDuty
@@ -176,3 +178,14 @@ async def test_no_part_is_amended_before_the_upgrade_is_finished(autojump_clock)
         await env.store.delete_object(env.bucket, "k")
         await RefundDuty(env.store, replicas(env), Epochs()).run_once()
         assert (await used(env), await notes(env)) == (len(DATA), [])
+
+
+async def test_a_reader_refunds_nothing_without_a_majority(autojump_clock, monkeypatch):
+    async with multipart_env(policies=("1,available", "cold=1,class=GLACIER")) as env:
+        await cold(env)
+        await env.store.delete_object(env.bucket, "k")
+        no_majority = AsyncMock(side_effect=UnavailableError("only a minority answers"))
+        monkeypatch.setattr(env.store.records.registers, "version", no_majority)
+        for_reader.set(True)
+        assert await used(env) == len(DATA)
+        assert for_reader.get()
