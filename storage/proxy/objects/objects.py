@@ -73,10 +73,13 @@ class Objects:
 
     async def all_copies(self, container: ContainerRecord, name: str) -> list[ObjectRecord]:
         """See `Engine.all_copies`."""
+        return await self._moves.read(container, partial(self._copies, name)) or []
+
+    async def _copies(self, name: str, container: ContainerRecord) -> list[ObjectRecord] | None:
         copies: list[ObjectRecord] = []
         for view in (container, container.moved) if container.is_moving else (container,):
             copies += await self._read_all_voters(self._writes.name(view, name))
-        return [record for record in copies if record.container_id == container.id]
+        return [record for record in copies if record.container_id == container.id] or None
 
     async def _read_all_voters(self, name: Name) -> list[ObjectRecord]:
         answers = await self._voters.read(

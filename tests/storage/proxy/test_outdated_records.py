@@ -28,6 +28,7 @@ async def test_records_of_every_stage_serve_reads_and_writes(autojump_clock):
             for old in known:
                 assert await store.object(old, "o")
                 assert await store.current_version(old, "o")
+                assert any(copy.is_data for copy in await store.all_copies(old, "o"))
                 assert await store.trace_object(old, "o", NULL_VERSION)
                 assert await read((await store.get_object(old, "o"))[1]) == DATA
                 assert await store.object(old, "missing") is None
