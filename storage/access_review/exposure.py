@@ -81,8 +81,8 @@ async def caveats(simulator: Simulator, container: ContainerRecord, name: str = 
     )
     if name and policy is not None:
         policy = _for_object(policy, Resource(container, container.name, name).arn)
-    account = await simulator.engine.account(container.account)
-    account_acl = account[0].values.get("x-account-access-control", "") if account else ""
+    account = await simulator.engine.account_record(container.account)
+    account_acl = account.values.get("x-account-access-control", "") if account else ""
     record = await simulator.engine.object(container, name) if name else None
     applies = {
         "Its policy has a statement for everybody, which may apply to some requests.": (

@@ -96,9 +96,9 @@ async def _swift_keys(running: Running) -> list[Exposure]:
         exposures.extend(Exposure("Swift key", f"{header} of {path}") for header in headers)
 
     for name in await ChangeFeed(Site.of(running.node)).accounts():
-        if is_reserved(name) or (account := await store.account(name)) is None:
+        if is_reserved(name) or (account := await store.account_record(name)) is None:
             continue
-        add(name, account[0].metadata)
+        add(name, account.metadata)
         query = Query()
         while page := await store.list_containers(name, query):
             for entry in page:

@@ -153,8 +153,8 @@ async def prepare_account(
     engine: Engine, account: str, settings: Settings, audit: CommandAudit = no_audit
 ) -> None:
     """Take over the metadata and ACL of a Swift account."""
-    stored = await engine.account(account)
-    changes = merge_settings({} if stored is None else stored[0].values, settings)
+    stored = await engine.account_record(account)
+    changes = merge_settings({} if stored is None else stored.values, settings)
     if changes:
         await engine.update_account(account, changes)
         await audit(account, _configured("account", account, changes))

@@ -231,8 +231,8 @@ class Verifier:
 
     async def verify_account(self, account: str, settings: Settings) -> None:
         """Compare the configuration of the account. Its differences name no bucket."""
-        stored = await self._store.account(account)
-        self._verify_settings("", {} if stored is None else stored[0].values, settings)
+        stored = await self._store.account_record(account)
+        self._verify_settings("", {} if stored is None else stored.values, settings)
 
     def _verify_settings(self, bucket: str, here: Mapping[str, str], there: Settings) -> None:
         for name in sorted(merge_settings(here, there).keys() - {BASELINE}):

@@ -241,8 +241,10 @@ class Engine(Protocol):
     async def check_writable(self, account: str) -> None:
         """Raise ReadOnlyError if clients write an account at another site, as all writes do."""
 
-    async def account(self, account: str) -> tuple[AccountRecord, Counters] | None:
-        """Return an account with its exact counters (rows: containers), or None."""
+    async def account(
+        self, account: str, *, with_refunds: bool = True
+    ) -> tuple[AccountRecord, Counters] | None:
+        """Return an account with its counters (rows: containers), or None; see `counters`."""
 
     async def account_record(self, account: str) -> AccountRecord | None:
         """Return an account without its counters, which would need a read of every device."""
@@ -296,8 +298,8 @@ class Engine(Protocol):
     def has_replicas(self, container: ContainerRecord) -> bool:
         """Tell whether several devices hold a container."""
 
-    async def counters(self, container: ContainerRecord) -> Counters:
-        """Return a container's exact counters."""
+    async def counters(self, container: ContainerRecord, *, with_refunds: bool = True) -> Counters:
+        """Return a container's exact counters. Refunds may take seconds, and change only bytes."""
 
     async def version_counters(self, container: ContainerRecord) -> Counters:
         """Return the exact counters of a container's versions and delete markers.
@@ -359,7 +361,6 @@ class Engine(Protocol):
         """Return the current record of a living, unexpired object, or None.
 
         Args:
-            container: as `container` returned it.
             version: a write id or `NULL_VERSION`, to get that version, which may be a delete
                 marker.
         """
@@ -435,7 +436,6 @@ class Engine(Protocol):
         """Store an object. When this returns, the object is durable and listed.
 
         Args:
-            container: as `container` returned it.
             attributes: see `Attributes`.
             body: read to its end, and then its `Trailer`.
             size_bytes: announced length, if any.
@@ -476,7 +476,6 @@ class Engine(Protocol):
         the keeper removes these parts some time after the last record that names them is gone.
 
         Args:
-            container: as `container` returned it.
             attributes: see `Attributes`.
             manifest: at least one byte.
             size_bytes: the size of the object as its readers see it.
@@ -515,7 +514,6 @@ class Engine(Protocol):
         """Replace content type, metadata and system metadata; the payload stays.
 
         Args:
-            container: as `container` returned it.
             change: takes the present record and returns its new attributes, or raises to change
                 nothing. It is called again if another change came between.
             version: a write id or `NULL_VERSION`; by default the current version.
@@ -581,7 +579,6 @@ class Engine(Protocol):
         """Delete one version or delete marker for good; return its record.
 
         Args:
-            container: as `container` returned it.
             version: a write id or `NULL_VERSION`.
             condition: judged on that version, even if it is a delete marker.
             bypass_governance: whether to ignore a retention of mode GOVERNANCE.

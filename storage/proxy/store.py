@@ -157,8 +157,11 @@ class Store:
         if self.guard is not None and not is_reserved(account) and not is_following.get():
             await self.guard(account)
 
-    async def account(self, account: str) -> tuple[AccountRecord, Counters] | None:
-        await self.refunds.try_collect(account)
+    async def account(
+        self, account: str, *, with_refunds: bool = True
+    ) -> tuple[AccountRecord, Counters] | None:
+        if with_refunds:
+            await self.refunds.try_collect(account)
         return await self.accounts.summary(account)
 
     async def account_record(self, account: str) -> AccountRecord | None:
@@ -207,8 +210,9 @@ class Store:
     def has_replicas(self, container: ContainerRecord) -> bool:
         return len(self._placement.container(self.hasher(container.account, container.name))) > 1
 
-    async def counters(self, container: ContainerRecord) -> Counters:
-        return await self.containers.counters(container, self.refunds.try_collect)
+    async def counters(self, container: ContainerRecord, *, with_refunds: bool = True) -> Counters:
+        collect = self.refunds.try_collect if with_refunds else None
+        return await self.containers.counters(container, collect)
 
     async def version_counters(self, container: ContainerRecord) -> Counters:
         return await self.containers.version_counters(container)

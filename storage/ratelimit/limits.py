@@ -71,8 +71,8 @@ class RateLimits:
             RateExceededError: the wait would be too long.
             AccountRefusedError: the account is blocked; this is raised after a second.
         """
-        found = await self._engine.account(account)
-        word = "" if found is None else found[0].values.get(GLOBAL_WRITE, "")
+        found = await self._engine.account_record(account)
+        word = "" if found is None else found.values.get(GLOBAL_WRITE, "")
         if account in self._unlimited or word == UNLIMITED:
             return
         if account in self._refused or word == REFUSED:
@@ -80,7 +80,7 @@ class RateLimits:
             raise AccountRefusedError(account)
         objects = 0
         if container is not None and self._rates(kind).points:
-            objects = (await self._engine.counters(container)).objects
+            objects = (await self._engine.counters(container, with_refunds=False)).objects
         names = (account, "" if container is None else container.name)
         for name, per_s in self._budgets(kind, names, objects, word):
             await _delay(self._limiter.take(name, per_s))

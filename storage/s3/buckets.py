@@ -178,7 +178,7 @@ class Buckets:
         """
         held = await self._engine.container(identity.account, name)
         if held is not None and is_marked(held):
-            if await self._engine.account(identity.account) is None:
+            if await self._engine.account_record(identity.account) is None:
                 # Creating a bucket also creates its account. Otherwise the reaper of the deleted
                 # account would take what the client stores next.
                 await self._engine.update_account(identity.account, {})
@@ -228,7 +228,7 @@ class Buckets:
         raise S3Error("TooManyBuckets")
 
     async def _count(self, account: str) -> int:
-        found = await self._engine.account(account)
+        found = await self._engine.account(account, with_refunds=False)
         return 0 if found is None else found[1].rows
 
     async def _take_back(self, account: str, name: str) -> None:

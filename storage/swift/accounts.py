@@ -85,8 +85,8 @@ class Accounts:
     async def _change(self, request: Request) -> bool:
         """Apply the metadata in a request; return whether the account already existed."""
         account = self._account(request)
-        found = await self._engine.account(account)
-        held = found[0].values if found else {}
+        found = await self._engine.account_record(account)
+        held = found.values if found else {}
         changes = account_changes(request.headers, held, self._rules)
         changes |= account_quota_changes(request, self._engine.policies)
         changes |= global_write_change(request)

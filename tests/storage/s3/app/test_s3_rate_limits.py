@@ -53,3 +53,14 @@ async def test_a_shed_request_gets_slow_down():
         s3.connection[SHED] = True
         answer = await s3.send("PUT", f"/{BUCKET}/a", "", {"content-length": "1"}, breaks=True)
         assert (answer.status, answer.code, answer["retry-after"]) == (503, "SlowDown", "1")
+
+
+async def test_counting_objects_or_buckets_waits_for_no_refund(autojump_clock, monkeypatch):
+    limits = RateLimitSettings(enabled=True, container_per_s={"1": 100.0})
+    async with s3_api(rate_limits=limits) as s3:
+        client, started = s3.clients["test:tester"], trio.current_time()
+        monkeypatch.setattr(s3.memory.store.refunds, "_collect_page", lambda *_: trio.sleep(60))
+        await client.call("CreateBucket", Bucket="photos")
+        await client.call("CreateMultipartUpload", Bucket="photos", Key="k")
+        await client.call("PutObject", Bucket="photos", Key="k", Body=b"data")
+        assert trio.current_time() - started < 1
