@@ -182,7 +182,7 @@ async def test_a_stalled_deletion_of_a_policy_spares_the_next_one(autojump_clock
 async def test_a_failed_creation_does_not_take_back_an_acknowledged_bucket(s3, tester, monkeypatch):
     store, counted = s3.memory.store, s3.memory.store.account
 
-    async def too_many(account):
+    async def too_many(account, **_):
         """Let another request get the bucket, just before the first finds too many."""
         record, counters = await counted(account) or (None, None)
         if record is None or await store.container(account, BUCKET) is None:
