@@ -180,7 +180,9 @@ def owe_fragments(txn: Transaction, prefix: bytes, record: ObjectRecord, reason:
 def drop_parts(txn: Transaction, prefix: bytes, old: ObjectRecord, successor: ObjectRecord) -> None:
     """Schedule the removal of a composite object's parts, unless its successor uses them."""
     if old.parts and old.parts != successor.parts:
-        names = (old.account, old.container, old.name, old.write_id, old.parts)
+        # A completion may wait long after it got its write id; a copy keeps its source's date.
+        sent = max(old.payload_id, old.created)
+        names = (old.account, old.container, old.name, sent, old.parts)
         txn.reclaim_unread(DueKind.RECLAIM_PARTS, prefix + old.write_id, successor.changed, names)
         _owe_refund(txn, prefix, old, successor)
 

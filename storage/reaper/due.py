@@ -133,9 +133,9 @@ async def _settle(due: Due, store: Store, replica: LocalReplica, report: DueRepo
             report.expired += await store.expire_object(container, name, version, write_id)
         return True
     if due.kind == DueKind.RECLAIM_PARTS:
-        account, container_name, name, write_id, upload_id = due.names
+        account, container_name, name, sent, upload_id = due.names
         resend_s_max = RESENDS_MAX * store.records.context.settings.write_deadline_s
-        may_return = due.time_s - PARTS_GRACE_S <= seconds(write_id) + resend_s_max
+        may_return = due.time_s - PARTS_GRACE_S <= seconds(sent) + resend_s_max
         report.reclaimed += await PartReclaimer(store).release(
             account, container_name, name, upload_id, may_return=may_return
         )

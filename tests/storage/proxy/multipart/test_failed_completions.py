@@ -77,8 +77,7 @@ async def test_the_parts_go_once_no_device_has_the_record(autojump_clock, env):
     assert await env.part_names() == []
 
 
-async def test_a_record_that_was_resent_past_its_deletion_is_readable(autojump_clock, env):
-    request = await fail_and_abort(env)
+async def resend_past_deletion(env, request):
     await deliver(env, request, 0, 1, 2)
     await env.store.delete_object(env.bucket, "o")
     await trio.sleep(1)
@@ -88,6 +87,10 @@ async def test_a_record_that_was_resent_past_its_deletion_is_readable(autojump_c
     keep_only(env, 1, 2)
     await clean_up(env)
     keep_only(env, 0, 1)
+
+
+async def test_a_record_that_was_resent_past_its_deletion_is_readable(autojump_clock, env):
+    await resend_past_deletion(env, await fail_and_abort(env))
     assert await env.get("o") == DATA
 
 
@@ -109,3 +112,11 @@ async def test_an_abort_after_a_refusal_frees_the_parts_during_an_outage(autojum
         await env.complete(upload, [part._replace(number=2)])
     await env.multipart.abort(env.bucket, "o", upload.id)
     assert await env.part_names() == []
+
+
+async def test_a_completion_that_had_to_wait_may_be_resent_too(autojump_clock, env):
+    """Its write id is chosen before it waits for other completions."""
+    write_id = env.memory.clock.now()
+    env.memory.world.clock.skipped_s += 600
+    await resend_past_deletion(env, await fail_and_abort(env, write_id=write_id))
+    assert await env.get("o") == DATA
