@@ -6,6 +6,7 @@ The table `ledger` holds, in addition to the sums in `storage.model.sums`,
                                             index entry in it was found damaged
     "damaged" ‖ policy ‖ hash ‖ write id    a record whose payload is missing or damaged
     "listing-audit"                         the checkpoint of `storage.auditor.listing_audit`
+    "accepted-loss-1"                       a timestamp; see `storage.replicator.losses`
 
 So undamaged objects need no entries. The key of a ring is the policy's number for objects, and the
 ring's name for all others.
@@ -40,11 +41,13 @@ from storage.model.sums import (
     subrange_of,
     walk_sums,
 )
+from storage.model.timestamp import ZERO
 from storage.model.versions import decode_entry
 
 TABLE = "ledger"
 PROOFS = b"proof"
 LISTING_AUDIT = b"listing-audit"
+ACCEPTED_LOSS = b"accepted-loss-1"
 PACKS = b"packs"
 """The key of the ring under which the audit of packs stores its dates."""
 UNSOUND = 1
@@ -232,3 +235,9 @@ def damages(snapshot: Snapshot, after: bytes, limit: int) -> list[Damage]:
     start = after + b"\0" if after else DAMAGES
     found = islice(walk(snapshot, TABLE, start, DAMAGES), limit)
     return [Damage(key, unpack_body(body)) for key, body in found]
+
+
+def read_accepted_loss(snapshot: Snapshot) -> bytes:
+    """Return the timestamp until which the device may lack writes that it should have."""
+    body = lookup(snapshot, TABLE, ACCEPTED_LOSS)
+    return ZERO if body is None else bytes(unpack_body(body))

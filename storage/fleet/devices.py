@@ -50,6 +50,7 @@ from storage.placement.rings_file import Stage
 from storage.placement.voters import Placement, of_range
 from storage.placement.weights import Weight, set_weights, size_weights
 from storage.proxy.agreement.quorum import majority
+from storage.replicator.losses import record_loss
 from storage.rpc.errors import RpcError
 from storage.settings import StorageSettings
 
@@ -437,6 +438,7 @@ class Replacement:
             raise OperatorError(
                 f"device {self._number} is being filled from a majority; nothing has to be lost"
             )
+        await record_loss(node.store, node.replicas[self._number])
         self._folder.set_filled()
 
 

@@ -25,6 +25,7 @@ from storage.node.report import Report, announcements, devices_up, facts_of, ros
 from storage.node.running import Running
 from storage.placement.rings import ACCOUNTS, Rings, open_rings, read_rings, write_rings
 from storage.placement.rings_file import RingsFile
+from storage.replicator.losses import record_loss
 from storage.rpc.connection import Reply
 from storage.rpc.errors import CallRefusedError, PeerRefusedError, RpcError
 from storage.rpc.peer import Peer
@@ -175,7 +176,10 @@ def recovery_handlers(running: Running) -> dict[str, Handler]:
 async def _handle(
     running: Running, _session: Session, _arguments: tuple[Any, ...], data: bytes | memoryview
 ) -> Reply:
+    node = running.node
     try:
+        for number in sorted(node.local.by_number.keys() - node.follower.rings.out):
+            await record_loss(node.store, node.replicas[number])
         await running.world.threads.run(_install_here, running, RingsFile.load(bytes(data)))
     except (OperatorError, DiskError) as error:
         raise CallRefusedError(str(error)) from error

@@ -21,6 +21,7 @@ UNSHARDED_ENTRIES = ReleaseFeature(
     "unsharded_entries", "0.4.0", Scope.PEER, "part listings in one round trip"
 )
 BANS = ReleaseFeature("bans", "0.4.0", Scope.PEER, "checks for abandoned bucket deletions")
+ACCEPTED_LOSS = ReleaseFeature("loss", "0.5.0", Scope.PEER, "checks for returning failed writes")
 REMOTE_REPLACEMENT = ReleaseFeature("replace", "0.3.0", Scope.PEER, "remote disk replacements")
 JOIN_CLASSES = ReleaseFeature("join-classes", "0.3.0", Scope.PEER, "joins with device classes")
 HEALING = ReleaseFeature("healing", "0.3.0", Scope.PEER, "automatic repairs and weight changes")

@@ -36,6 +36,7 @@ from storage.device.ledger import (
     damages,
     marks_of_range,
     range_states,
+    read_accepted_loss,
 )
 from storage.device.packed_snapshot import read_inline
 from storage.model.account import AccountRecord, account_names, read_account
@@ -325,6 +326,9 @@ CONTAINER = Read("container", read_container, (plain,), maybe(named(ContainerRec
 
 BANS = Read("bans", read_bans, (plain,), named(BanPage), is_vote=False, is_optional=True)
 """One page of the containers whose new rows the device refuses."""
+
+ACCEPTED_LOSS = Read("loss", read_accepted_loss, (), plain, is_vote=False, is_optional=True)
+"""See `storage.replicator.losses`."""
 
 ACCOUNT = Read("account", read_account, (plain,), maybe(named(AccountRecord)))
 """An account's record, even if it is deleted."""

@@ -8,6 +8,7 @@ reclaimed already, because that can happen at any moment.
 
 Fragments, parts and tier objects are deleted on the voters' evidence too. So a failed write that
 refers to one is obsolete at any age: it could replace the voters' record, and be unreadable.
+But if a voter may have lost the write (`storage.replicator.losses`), this may be its last copy.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from storage.model.object import TIER, ObjectRecord, State, Where, object_prefix
 from storage.model.timestamp import DRIFT_MS_MAX, milliseconds
 from storage.proxy.agreement.quorum import majority
 from storage.replica import reads
-from storage.replica.interface import Replica, ReplicaFailedError
+from storage.replica.interface import ReadNotOfferedError, Replica, ReplicaFailedError
 from storage.rpc.bundles import read_bundle
 
 
@@ -99,15 +100,27 @@ async def _find_failed(
             break
         with suppress(ReplicaFailedError):
             records = await _read_versions(voter, policy, [copy for copy, _ in suspects])
-            heard += 1
             suspects = [
                 (copy, would_win or theirs is None or outranks(copy.record, theirs))
                 for (copy, would_win), theirs in zip(suspects, records, strict=True)
                 if theirs is None or not _is_same(theirs, copy.record)
             ]
+            if suspects:
+                try:
+                    lost_until = await _read_accepted_loss(voter, policy, suspects[0][0])
+                except ReadNotOfferedError:
+                    return []  # older releases do not remember a loss
+                suspects = [pair for pair in suspects if pair[0].record.changed > lost_until]
+            heard += 1
     if suspects and heard < needed:
         return None
     return [copy for copy, would_win in suspects if would_win]
+
+
+async def _read_accepted_loss(voter: Replica, policy: int, copy: Copy) -> bytes:
+    """Return until when a voter may lack writes. Its exact read fails while it is being filled."""
+    await voter.read(reads.VERSION, object_prefix(policy, copy.name_hash), copy.record.version_id)
+    return await voter.read(reads.ACCEPTED_LOSS)
 
 
 def _has_data_elsewhere(record: ObjectRecord) -> bool:

@@ -38,6 +38,7 @@ from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
 from storage.replica.local import LocalReplica
 from storage.replicator.bans import BanRepair
+from storage.replicator.losses import inherit_loss
 from storage.replicator.object_repair import ObjectRepair
 from storage.replicator.row_repair import RowRepair
 from storage.replicator.shares import fellow_voters, shared_ranges, voters_to_join
@@ -150,7 +151,7 @@ class Replicator:
             await work_off(works, lambda work: work(differing, report), len(works))
         if not report.records_failed:  # no earlier, because a ban also keeps out copies of rows
             for peer in shared:
-                await self._attempt(peer, report, partial(self._inherit_bans, report=report))
+                await self._attempt(peer, report, partial(self._inherit, report=report))
         # A replaced disk has a new replica. Its empty answers must not count for the former disk.
         report.unfilled.update(n for n in shared if self._replicas.get(n) is not disks.get(n))
         return report
@@ -166,8 +167,10 @@ class Replicator:
         latencies = self._store.records.context.voters.latencies.payloads
         return {peer: found[peer] for peer in latencies.fastest_first(found)}
 
-    async def _inherit_bans(self, peer: Replica, report: ReplicationReport) -> None:
+    async def _inherit(self, peer: Replica, report: ReplicationReport) -> None:
         report.records_failed += await self._bans.inherit(peer)
+        if not self._local.is_filled or self._local.number in self._placement.joining:
+            report.records_failed += not await inherit_loss(self._local, peer)
 
     async def _compare(
         self, peer: Replica, shares: list[Share], differing: Differing, report: ReplicationReport

@@ -19,6 +19,7 @@ FALLBACKS = {
     "sparse_page": "storage/proxy/test_deleted_rows:differing_replicas_list_their_newest_rows",
     "sparse_ranges": "storage/proxy/test_deleted_rows:differing_replicas_list_their_newest_rows",
     "unsharded_entries": "storage/simulation/test_round_trips:parts_are_listed_beside_older_nodes",
+    "loss": "storage/replicator/test_last_copies:an_older_node_may_have_accepted_a_loss",
     "bans": "storage/proxy/test_deletion_bans:an_older_node_does_not_block_a_newcomer",
     "replace": "storage/fleet/test_older_peers:an_older_node_is_not_asked_to_replace_a_disk",
     "join-classes": "storage/fleet/test_older_peers:an_older_seed_gets_no_device_classes",

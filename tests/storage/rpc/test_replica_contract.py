@@ -175,6 +175,7 @@ async def test_every_read_is_the_same_from_another_node(kind: str, tmp_path: Pat
             "sight": (prefix, b"null"),
             "records": (prefix,),
             "container": (CONTAINER_HASH,),
+            "loss": (),
             "bans": (b"",),
             "account": (ACCOUNT_HASH,),
             "counters": (CONTAINER_ID,),

@@ -1,0 +1,131 @@
+"""A former voter's record that all voters lack is a failed write, unless they have lost data."""
+
+from unittest.mock import AsyncMock, MagicMock
+
+import pytest
+
+from storage.auditor.trash_review import TrashReview
+from storage.duties.duty import free_duty
+from storage.fleet import devices, recovery
+from storage.model.mutation import Authority, PutObject, WithdrawObject
+from storage.placement.epochs import Epochs
+from storage.replica import reads
+from storage.replica.interface import ReadNotOfferedError
+from storage.replicator.handoff_return import HandoffReturn
+from storage.replicator.losses import record_loss
+from storage.replicator.obsolete import ObsoleteRecords
+from tests.storage.proxy.erasure.erasure_env import coded
+from tests.storage.proxy.erasure.test_resent_records import DATA, put, resend
+from tests.storage.reconstructor.reconstruction import RESENT_S_MAX, Keeper
+from tests.storage.reconstructor.test_reconstructor import later
+from tests.storage.replicator.test_replicator import replicator_of
+
+
+@pytest.fixture
+async def env(autojump_clock):
+    async with coded() as env:
+        replicas = [env.memory.voters.replicas[number] for number in env.devices("o")]
+        env.voters, env.former = replicas[:3], replicas[5]
+        yield env
+
+
+async def leave_last_copy(env):
+    """The voters fall back to the previous write, as if they were filled from a stale survivor."""
+    stale, record, name_hash = await put(env, DATA[::-1]), await put(env, DATA), env.prefix("o")[2:]
+    await env.former.take([PutObject(0, name_hash, record, authority=Authority.PEER)], 5)
+    for voter in env.voters:
+        await voter.take([WithdrawObject(0, name_hash, record.write_id, record.changed)], 5)
+        await voter.take([PutObject(0, name_hash, stale, authority=Authority.MAJORITY)], 5)
+        assert await voter.read(reads.RECORDS, env.prefix("o")) == [stale]
+
+
+async def hand_on(env):
+    """Return how many copies the voters got."""
+    memory, duty = env.memory, free_duty(env.memory.world.clock)
+    parts = memory.placement, memory.voters.replicas, env.former, duty, memory.store.collector
+    report = await HandoffReturn(*parts).run_once(ObsoleteRecords(memory.store.time, 86400))
+    return report.records_pushed
+
+
+async def accept_loss(running, number, monkeypatch):
+    folder = MagicMock(failure=lambda: None, is_filled=lambda: False)
+    monkeypatch.setattr(devices, "DeviceFolder", lambda *_: folder)
+    monkeypatch.setattr(devices, "ask_nodes", AsyncMock(return_value={}))
+    await devices.Replacement(running, number).accept_loss()
+
+
+async def recover(running, _number, monkeypatch):
+    monkeypatch.setattr(recovery, "RingsFile", MagicMock())
+    monkeypatch.setattr(recovery, "_install_here", MagicMock())
+    await recovery._handle(running, None, (), b"")
+
+
+@pytest.mark.parametrize("command", [accept_loss, recover])
+async def test_the_last_copy_returns_after_a_loss(
+    env, command, monkeypatch, tmp_path, autojump_clock
+):
+    await leave_last_copy(env)
+    memory, new = env.memory, env.voters[1]
+    node = MagicMock(store=memory.store, placement=memory.placement, replicas={new.number: new})
+    node.local.by_number = node.follower.rings.devices = node.replicas
+    node.follower.rings.out, new.is_filled = set(), False
+    await command(MagicMock(node=node, world=memory.world, data=tmp_path), new.number, monkeypatch)
+    new.is_filled = True
+    assert await hand_on(env) == 3
+    assert await env.get("o") == DATA
+
+
+async def test_the_last_copy_stays_while_new_disks_have_no_vote(env, autojump_clock):
+    await leave_last_copy(env)
+    env.voters[1].is_filled = env.voters[2].is_filled = False
+    await hand_on(env)
+    assert await env.former.read(reads.RECORDS, env.prefix("o"))
+
+
+async def test_a_new_disk_inherits_the_loss(env, autojump_clock):
+    await leave_last_copy(env)
+    await record_loss(env.memory.store, env.former)
+    env.voters[0].is_filled = False
+    await replicator_of(env.memory, env.voters[0].number).run_once()
+    env.voters[0].is_filled = True
+    assert await hand_on(env) == 3
+
+
+async def test_an_older_node_may_have_accepted_a_loss(env, autojump_clock):
+    await leave_last_copy(env)
+    old = env.voters[1]
+
+    async def read(what, *arguments):
+        if what is reads.ACCEPTED_LOSS:
+            raise ReadNotOfferedError(old.number, "0.4.0")
+        return await type(old).read(old, what, *arguments)
+
+    old.read = read
+    env.voters[0].is_filled = False
+    report = await replicator_of(env.memory, env.voters[0].number).run_once()
+    assert (report.silent, report.records_failed) == (set(), 0)
+    env.voters[0].is_filled = True
+    assert await hand_on(env) == 3
+
+
+async def test_a_loss_does_not_protect_later_writes(env, autojump_clock):
+    await record_loss(env.memory.store, env.voters[1])
+    later(env, 3600)
+    await leave_last_copy(env)
+    assert await hand_on(env) == 0
+
+
+async def test_the_trash_does_not_bring_back_a_failed_write_that_is_listed(env, autojump_clock):
+    env.memory.devices[env.former.number].writer.trash.is_enabled = True
+    store, record = env.memory.store, await put(env, DATA)
+    await put(env, b"rival")
+    await resend(env, record, [env.former.number])
+    (resent,) = await env.former.read(reads.RECORDS, env.prefix("o"))
+    target = store.records.writes.target(env.container, "o")
+    await store.records.writes.list(target, [target.rows.current(resent, resent.changed)])
+    later(env, RESENT_S_MAX)
+    await Keeper(env).settle()
+    await hand_on(env)
+    assert await env.former.read(reads.TRASH_PAGE, 0)
+    await TrashReview(store, [env.former], Epochs(), free_duty(store.world.clock), 1).run_whole()
+    assert await env.get("o") == b"rival"
