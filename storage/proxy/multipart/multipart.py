@@ -254,7 +254,7 @@ class Multipart:
                 raise NoSuchUploadError(upload.id)
         except NoSuchUploadError:
             with suppress(UnavailableError):  # the sweep removes what is left
-                await self.reclaim_parts(bucket.account, bucket.name, upload.key, upload.id)
+                await self._reclaimer.reclaim_late(bucket, upload.key, upload.id, name)
             raise
         older = [one for one in listed if one.written < record.created]
         if older and now.owns_parts:
@@ -351,9 +351,12 @@ class Multipart:
                 completion = await self._complete(bucket, held, claimed, request, selection)
                 break
             raise OutcomeUnknownError("the completion took too long")
-        if not selection.uses_all:  # an attempt that was stored later is removed by its sender
+        # An attempt that was stored after the selection is removed by its sender.
+        if not (selection.uses_all or held.has_just_failed):
             with suppress(StoreError):  # the sweep removes what is left
-                await self.reclaim_parts(bucket.account, bucket.name, key, upload_id)
+                await self.reclaim_parts(
+                    bucket.account, bucket.name, key, upload_id, may_return=not held.owns_parts
+                )
         return completion
 
     async def abort(
@@ -378,8 +381,8 @@ class Multipart:
             aborted = self._clock.now()
             if await self._uploads.delete(bucket, held):
                 break
-        if held.state is UploadState.CLAIMED and not held.lease_ms:
-            return  # a failed completion's record may still be on its way, so the sweep decides
+        if held.has_just_failed:
+            return  # the sweep decides about the parts
         attempts = await self._parts.of_upload(bucket, key, upload_id)
         if held.owns_parts and all(part.written < aborted for part in attempts):
             await self._parts.drop(bucket, attempts)
@@ -459,7 +462,13 @@ class Multipart:
             if not await self._release(bucket, claimed, released):
                 raise NoSuchUploadError(held.id) from error
             raise
-        return await self._finish(bucket, claimed, record, prepared)
+        try:
+            return await self._finish(bucket, claimed, record, prepared)
+        except NoSuchUploadError:
+            # Only the writer may do this. To a request that found the object and then stalled, an
+            # upload that was completed and forgotten looks like an aborted one.
+            await self._take_back(bucket, record)
+            raise
 
     async def _put(
         self,
@@ -505,7 +514,7 @@ class Multipart:
         """Mark the upload as completed with this object.
 
         Raises:
-            NoSuchUploadError: the upload was aborted meanwhile; the object is deleted again.
+            NoSuchUploadError: the upload was aborted or forgotten meanwhile.
         """
         checksum = ""
         if claimed.plan is not None:
@@ -523,11 +532,7 @@ class Multipart:
         held = claimed
         while await self._uploads.change(bucket, held, done, prepared) is None:
             prepared = None  # it lost the claim
-            try:
-                held = await self._unclaimed(bucket, claimed.key, claimed.id)
-            except NoSuchUploadError:
-                await self._take_back(bucket, record)
-                raise
+            held = await self._unclaimed(bucket, claimed.key, claimed.id)
             if held.completion is not None:
                 return held.completion
         return completion

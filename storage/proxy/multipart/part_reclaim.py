@@ -19,6 +19,7 @@ from storage.model.errors import (
     UnavailableError,
 )
 from storage.model.object import ObjectRecord
+from storage.model.reserved import parts_of
 from storage.model.version_rows import VersionQuery
 from storage.proxy.agreement.request_scope import advance_request_time
 from storage.proxy.engine import Engine
@@ -99,10 +100,16 @@ class PartReclaimer:
                 return found
             query = query._replace(key_marker=key, version_marker=entries[-1].version)
 
-    async def reclaim(self, account: str, bucket: str, key: str, upload_id: str) -> int:
+    async def reclaim(
+        self, account: str, bucket: str, key: str, upload_id: str, *, may_return: bool = True
+    ) -> int:
         """Move the unneeded parts of an upload to the trash; return how many.
 
         On cancel: some are removed.
+
+        Args:
+            may_return: whether a minority may hold a record of the upload that can still win,
+                because a completion failed, or sent its record again after a deletion.
 
         Raises:
             StoreError: something could not be read, so the parts that may be needed stay.
@@ -110,16 +117,27 @@ class PartReclaimer:
         record = await self._engine.container(account, bucket)
         if record is None:
             return 0  # the sweeper purges the hidden containers of a deleted bucket
-        return await Collector(self._engine).collect(*await self.find(record, key, upload_id))
+        return await Collector(self._engine).collect(
+            *await self.find(record, key, upload_id, may_return)
+        )
+
+    async def reclaim_late(
+        self, bucket: ContainerRecord, key: str, upload_id: str, name: str
+    ) -> None:
+        """Do what `reclaim` does for one part, which was stored after its upload had ended.
+
+        The others may belong to a failed completion whose record is still on its way.
+        """
+        container = await self._engine.container(bucket.account, parts_of(bucket))
+        if container is not None:
+            collector = Collector(self._engine)
+            proof = partial(self._are_unused, bucket, key, upload_id, [name])
+            await collector.collect(await collector.identify(container, [name]), proof)
 
     async def release(
         self, account: str, bucket: str, key: str, upload_id: str, *, may_return: bool = True
     ) -> int:
-        """Do what `reclaim` does, without the trash, after a client has deleted the object.
-
-        Args:
-            may_return: whether its writer could still send the record again after the deletion.
-        """
+        """Do what `reclaim` does, without the trash, after a client has deleted the object."""
         record = await self._engine.container(account, bucket)
         if record is None:
             return 0
@@ -128,15 +146,16 @@ class PartReclaimer:
         )
 
     async def find(
-        self, bucket: ContainerRecord, key: str, upload_id: str
+        self, bucket: ContainerRecord, key: str, upload_id: str, may_return: bool = True
     ) -> tuple[list[HiddenObject], Proof]:
         """Return the unneeded parts of an upload, and the proof that they still are."""
-        candidates = await self._parts.identify(bucket, await self._unused(bucket, key, upload_id))
+        unused = await self._unused(bucket, key, upload_id, may_return)
+        candidates = await self._parts.identify(bucket, unused)
         names = [part.name for part in candidates]
-        return candidates, partial(self._are_unused, bucket, key, upload_id, names)
+        return candidates, partial(self._are_unused, bucket, key, upload_id, names, may_return)
 
     async def _unused(
-        self, bucket: ContainerRecord, key: str, upload_id: str, may_return: bool = True
+        self, bucket: ContainerRecord, key: str, upload_id: str, may_return: bool
     ) -> list[Part]:
         advance_request_time()  # the container of parts must not be older than the bucket
         parts = await self._parts.of_upload(bucket, key, upload_id)
@@ -163,9 +182,10 @@ class PartReclaimer:
         if upload is not None and upload.completion is None:
             return [False] * len(names)
         composites = await self.composites_of(current, key, upload_id)
-        if may_return and not composites:
-            copies = await self._engine.all_copies(current, key)
-            if any(copy.is_data and copy.parts == upload_id for copy in copies):
-                raise UnavailableError(f"{key}: a minority of its devices still has its manifest")
         used = {part.name for _, manifest in composites for part in manifest.segments}
+        if may_return and not used.issuperset(names):
+            copies = await self._engine.all_copies(current, key)
+            stored = {copy.write_id for copy in copies if copy.is_data and copy.parts == upload_id}
+            if stored - {record.write_id for record, _ in composites}:
+                raise UnavailableError(f"{key}: a minority of its devices still has its manifest")
         return [name not in used for name in names]

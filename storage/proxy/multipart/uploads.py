@@ -105,6 +105,11 @@ class Upload(NamedTuple):
         return self.state is UploadState.OPEN and not self.claim
 
     @property
+    def has_just_failed(self) -> bool:
+        """Whether a completion gave up its claim while its record may still be on its way."""
+        return self.state is UploadState.CLAIMED and not self.lease_ms
+
+    @property
     def initiated_ms(self) -> int:
         """When the upload began, in milliseconds since 1970."""
         return initiated_ms(self.id)

@@ -1,6 +1,7 @@
 """The record of a failed completion may still win, so its parts must stay until that is known."""
 
 from contextlib import suppress
+from hashlib import md5
 
 import pytest
 import trio
@@ -8,7 +9,9 @@ import trio
 from storage.model.errors import OutcomeUnknownError, UnavailableError
 from storage.model.mutation import Authority
 from storage.proxy.engine import Versioning
-from storage.proxy.multipart.errors import InvalidPartError
+from storage.proxy.multipart.completion import CompletedPart
+from storage.proxy.multipart.errors import InvalidPartError, NoSuchUploadError
+from tests.storage.pauses import paused
 from tests.storage.proxy.multipart.multipart_env import BUCKET, multipart_env
 from tests.storage.proxy.test_transitions import sweep
 
@@ -31,9 +34,9 @@ async def deliver(env, request, *devices):
         await env.memory.devices[number].replica.commit([request], 5)
 
 
-async def fail_and_abort(env, **options):
-    """Abort an upload whose completion has timed out; return the record that is on its way."""
-    upload, writes, sent = await env.begin("o"), env.store.records.writes, []
+async def fail(env, upload, **options):
+    """Let a completion time out; return the record that is on its way."""
+    writes, sent = env.store.records.writes, []
     parts, send = [await env.part(upload, 1, DATA)], writes.send
 
     async def time_out(target, requests, *arguments, **options):
@@ -46,8 +49,14 @@ async def fail_and_abort(env, **options):
     with pytest.raises(OutcomeUnknownError):
         await env.complete(upload, parts, **options)
     writes.send = send
-    await env.multipart.abort(env.bucket, "o", upload.id)
     return sent[0]
+
+
+async def fail_and_abort(env, **options):
+    upload = await env.begin("o")
+    request = await fail(env, upload, **options)
+    await env.multipart.abort(env.bucket, "o", upload.id)
+    return request
 
 
 async def clean_up(env):
@@ -119,4 +128,51 @@ async def test_a_completion_that_had_to_wait_may_be_resent_too(autojump_clock, e
     write_id = env.memory.clock.now()
     env.memory.world.clock.skipped_s += 600
     await resend_past_deletion(env, await fail_and_abort(env, write_id=write_id))
+    assert await env.get("o") == DATA
+
+
+async def test_a_part_that_arrives_after_the_abort_removes_only_itself(autojump_clock, env):
+    upload = await env.begin("o")
+    await fail(env, upload)
+    needed = await env.part_names()
+    await env.multipart.abort(env.bucket, "o", upload.id)
+    with pytest.raises(NoSuchUploadError):
+        await env.part(upload, 2, b"late")
+    assert await env.part_names() == needed
+
+
+@pytest.mark.parametrize("has_arrived", [False, True])
+async def test_a_completion_with_other_parts_spares_those_of_the_failed_one(
+    autojump_clock, env, has_arrived
+):
+    upload = await env.begin("o")
+    request = await fail(env, upload, versioned=Versioning.ENABLED)
+    if has_arrived:
+        await deliver(env, request, 0)
+        keep_only(env, 1, 2)
+    await env.complete(upload, [await env.part(upload, 1, b"other")], versioned=Versioning.ENABLED)
+    if has_arrived:
+        await clean_up(env)
+    assert len(await env.part_names()) == 2
+
+
+async def test_a_first_completion_frees_unused_parts_during_an_outage(autojump_clock, env):
+    upload = await env.begin("o")
+    parts = [await env.part(upload, number, DATA) for number in (1, 2)]
+    keep_only(env, 1, 2)
+    await env.complete(upload, parts[:1])
+    assert len(await env.part_names()) == 1
+
+
+async def test_a_stalled_abort_spares_an_object_whose_upload_is_forgotten(autojump_clock, env):
+    upload = await env.begin("o")
+    await deliver(env, await fail(env, upload), 0, 1, 2)
+
+    async def abort():
+        with pytest.raises(NoSuchUploadError):
+            await env.multipart.abort(env.bucket, "o", upload.id)
+
+    async with paused(abort, env.multipart._reclaimer, "composites_of", after=True):
+        await env.complete(upload, [CompletedPart(1, md5(DATA, usedforsecurity=False).hexdigest())])
+        await trio.sleep(3601)
     assert await env.get("o") == DATA

@@ -309,6 +309,7 @@ async def test_a_store_that_is_away_leaves_the_upload(env: Env) -> None:
     again = await env.part(upload, 2, b"c" * 20)
     await env.complete(upload, [done[0], again])
     assert await env.get("k") == PARTS[0] + b"c" * 20
+    await env.multipart.reclaim_parts(ACCOUNT, BUCKET, "k", upload.id)  # as the sweeper does
     assert len(await env.part_names()) == 2
 
 
@@ -338,4 +339,5 @@ async def test_a_part_that_comes_again_spares_an_object_nobody_knows_of(env: Env
     assert await env.get("k") == WHOLE
     await env.complete(upload, done)
     assert await env.get("k") == WHOLE
+    await env.multipart.reclaim_parts(ACCOUNT, BUCKET, "k", upload.id)  # as the sweeper does
     assert len(await env.part_names()) == 2
