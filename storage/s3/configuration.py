@@ -111,6 +111,7 @@ class Configurations:
             ContainerMissingError: the bucket was deleted meanwhile.
         """
         require_writable(bucket)
+        bucket = await self._current(bucket)  # `_point` gives way to any deletion after this
         container = await ensure_container(self._engine, bucket.account, configuration_of(bucket))
         record = await self._engine.put_object(
             container,
@@ -182,21 +183,28 @@ class Configurations:
         return True
 
     async def _point(self, bucket: ContainerRecord, kind: str, document: ObjectRecord) -> None:
-        """Point to a document that was just stored, or to one that has replaced it meanwhile."""
+        """Point to a document that was just stored, or to one that has replaced it meanwhile.
+
+        A deletion since `bucket` was read wins, because it may be about to remove either of them.
+        """
         for _ in range(LOOKS_MAX):
             if await self._swap_pointer(bucket, document):
                 return
-            current = await self._engine.container(bucket.account, bucket.name)
-            if current is None or not current.is_same_generation(bucket):
-                raise ContainerMissingError(bucket.name)
+            current = await self._current(bucket)
             container = await self._engine.container(bucket.account, configuration_of(bucket))
             newest = None if container is None else await self._engine.object(container, kind)
-            if newest is None or newest.write_id.hex() == pointer_of(current, kind):
+            if newest is None or pointer_of(current, kind) in ("", newest.write_id.hex()):
                 if self._engine.has_replicas(bucket):
                     await run_out()  # the other request's change may not apply everywhere yet
                 return
             bucket, document = current, newest
         raise OutcomeUnknownError(f"The {kind} of {bucket.name} kept changing during an update.")
+
+    async def _current(self, bucket: ContainerRecord) -> ContainerRecord:
+        current = await self._engine.container(bucket.account, bucket.name)
+        if current is None or not current.is_same_generation(bucket):
+            raise ContainerMissingError(bucket.name)
+        return current
 
     async def _swap_pointer(self, bucket: ContainerRecord, document: ObjectRecord) -> bool:
         """Point to a document, unless the pointer has changed since `bucket` was read before it.

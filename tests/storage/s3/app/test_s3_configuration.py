@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 import pytest
+import trio
 
 from storage.model.container import ContainerRecord
 from storage.s3.configuration import Configurations, pointer_of
@@ -131,3 +132,39 @@ async def test_a_slow_writer_does_not_bring_a_cached_document_back(s3, documents
         else:
             await documents.delete(await bucket_of(s3), "notes")
     assert await documents.get(await bucket_of(s3), "notes", parse) == last
+
+
+@pytest.mark.parametrize("method", ["put", "update"])
+@pytest.mark.parametrize("is_replaced", [False, True])
+async def test_a_slow_writer_does_not_point_to_a_document_that_is_being_deleted(
+    autojump_clock, s3, documents, method, is_replaced
+):
+    store, argument = s3.memory.store, b"two" if method == "put" else bytes.upper
+
+    async def read():
+        return await documents.get(await bucket_of(s3), "notes", bytes.decode)
+
+    async def delete(task_status):
+        deletion = partial(documents.delete, await bucket_of(s3), "notes")
+        async with paused(deletion, store, "delete_object"):
+            task_status.started()
+            await trio.sleep(10)
+
+    await documents.put(await bucket_of(s3), "notes", b"one")
+    write = partial(getattr(documents, method), await bucket_of(s3), "notes", argument)
+    async with trio.open_nursery() as nursery:
+        async with paused(write, store, "update_container"):
+            if is_replaced:
+                await documents.put(await bucket_of(s3), "notes", b"three")
+            await read()
+            await nursery.start(delete)
+        await read()
+    assert await read() is None
+
+
+async def test_a_put_takes_effect_although_its_bucket_was_read_before_a_deletion(s3, documents):
+    await documents.put(await bucket_of(s3), "notes", b"one")
+    outdated = await bucket_of(s3)
+    await documents.delete(outdated, "notes")
+    await documents.put(outdated, "notes", b"two")
+    assert await documents.get(await bucket_of(s3), "notes", bytes.decode) == "two"
