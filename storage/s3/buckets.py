@@ -177,11 +177,8 @@ class Buckets:
             S3Error: BucketAlreadyExists, OperationAborted or TooManyBuckets.
         """
         held = await self._engine.container(identity.account, name)
-        if held is not None and is_marked(held):
-            if await self._engine.account_record(identity.account) is None:
-                # Creating a bucket also creates its account. Otherwise the reaper of the deleted
-                # account would take what the client stores next.
-                await self._engine.update_account(identity.account, {})
+        # A bucket of a deleted account is created again, and so is the account, to stop the reaper.
+        if held and is_marked(held) and await self._engine.account_record(identity.account):
             return False
         if await self._names.is_others(name, identity.account):
             raise S3Error("BucketAlreadyExists", BucketName=name)

@@ -201,6 +201,8 @@ class Accounts:
             raise AccountMissingError(account)
         await self._collect(self._hasher(account))
         await self._write(held._replace(deleted=self._now(held)))
+        if len(self._placement.account(self._hasher(account))) > 1:
+            await run_out()  # until all processes refuse new objects
 
     def _now(self, held: AccountRecord | None) -> Timestamp:
         """Draw a timestamp that is newer than that of the present record."""

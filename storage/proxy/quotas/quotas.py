@@ -26,7 +26,7 @@ from atoll.concurrency import both
 from atoll.log import get_logger
 from atoll.ticking import rest
 from storage.model.container import ContainerRecord
-from storage.model.errors import OutcomeUnknownError, StoreError
+from storage.model.errors import ContainerMissingError, OutcomeUnknownError, StoreError
 from storage.model.event import occasion_now
 from storage.model.object import ObjectRecord
 from storage.model.quotas import (
@@ -259,11 +259,17 @@ class Quotas:
         What the system itself stores in an account counts towards the account's bytes. Parts of
         multipart objects and tier objects also count towards their bucket. Account quotas do not
         apply to resellers.
+
+        Raises:
+            ContainerMissingError: its account is deleted, so the reaper would take the object.
         """
         if is_reserved(container.account) or is_following.get():  # the primary has checked
             return []
         found: list[_Limited] = []
         counts_objects = not is_reserved(container.name)
+        account = await self._usages.account(container.account)
+        if account is None and counts_objects and await self._usages.is_deleted(container.account):
+            raise ContainerMissingError(container.name)
         bucket: ContainerRecord | None = container
         if not counts_objects:
             name = bucket_of_payloads(container.name)
@@ -275,7 +281,6 @@ class Quotas:
         ):
             scope = Scope(bucket.account, bucket.name)
             self._add(found, scope, container_limit(bucket.values), counts_objects)
-        account = await self._usages.account(container.account)
         if account is None or occasion_now().is_reseller:
             return found
         if any(name.startswith(ACCOUNT_QUOTAS) for name in account.metadata):

@@ -62,6 +62,11 @@ class Usages:
         """Return a living account's record, with all quotas in force, or None."""
         return await self._accounts.leased(account)
 
+    async def is_deleted(self, account: str) -> bool:
+        """Return whether an account was deleted; false if no record of it exists."""
+        record = await self._accounts.newest(self._hasher(account))
+        return record is not None and not record.alive
+
     async def find(self, scope: Scope, *, with_refunds: bool = False) -> Usage:
         """Return a quota and its usage, which includes all writes acknowledged before this call.
 
