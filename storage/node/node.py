@@ -271,9 +271,16 @@ async def open_node(
         async with trio.open_nursery() as nursery:
             _start_tasks(nursery, node, slot, watch, intervals)
             yield node
+            await close_imports(store)
             nursery.cancel_scope.cancel()
     finally:
         local.close()
+
+
+async def close_imports(store: Store) -> None:
+    """Close an engine's connections to the sources of imports."""
+    if store.imports is not None:
+        await store.imports.aclose()
 
 
 def _start_tasks(

@@ -152,6 +152,7 @@ async def run_keeper(
             nursery.start_soon(options.run_job, name, job)
         for end in (context.stopping, node.local.changed, changed):
             nursery.start_soon(cancel_when, end, nursery.cancel_scope)
+    await keeper.aclose()
 
 
 class Keeper:
@@ -206,6 +207,14 @@ class Keeper:
         self._rules = RuleDuty(node, self._s3_settings, self._count)
         realms = Realms.load(context.config[SwiftSettings].sync_realms_file)
         self._synchronizer = Synchronizer(context.world, node.store, realms)
+        self._sources = Sources(node.store, node.secret)
+        self._notifier: Notifier | None = None
+
+    async def aclose(self) -> None:
+        """Close the connections to other stores and to targets, after all jobs have ended."""
+        for client in self._rules.replicator, self._synchronizer, self._sources, self._notifier:
+            if client is not None:
+                await client.aclose()
 
     def status(self) -> Mapping[str, object]:
         """Return what the duties have done, for `atoll status`."""
@@ -421,11 +430,12 @@ class Keeper:
     async def deliver_events(self) -> None:
         """The messenger: report events in buckets to their targets."""
         settings, request = self._s3_settings, self._node.epochs.request
+        self._notifier = self._notifier or Notifier(self._world, self._node.store, settings)
         self._delivery = Delivery(
             self._world,
             {number: device.replica for number, device in self._node.devices.items()},
             (
-                Notifier(self._world, self._node.store, settings).route,
+                self._notifier.route,
                 Feed(self._node.store, request).route,
                 self._synchronizer.route,
             ),
@@ -507,7 +517,7 @@ class Keeper:
         keyring = node_keyring(self._world, node.folder.root, self._config)
         importer = runner.Importer(
             Copier(node.store, keyring, spend, node.epochs.request),
-            Sources(node.store, node.secret),
+            self._sources,
             self._count,
             self._metrics.gauge(IMPORTS).set_all,
         )

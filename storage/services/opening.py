@@ -180,7 +180,7 @@ class SharedEngine:
             OperatorError: no node runs here, or its devices cannot be used.
             IndexFailedError: a new device's index is not made yet.
         """
-        from storage.node.node import open_node
+        from storage.node.node import close_imports, open_node
         from storage.node.running import CONTROL_SLOT, Running, find_node
 
         folder = await self._world.threads.run(find_node, self._data)
@@ -192,9 +192,8 @@ class SharedEngine:
             try:
                 await trio.sleep_forever()
             finally:
-                if node.store.imports is not None:
-                    with trio.move_on_after(CLOSE_DEADLINE_S, shield=True):
-                        await node.store.imports.aclose()
+                with trio.move_on_after(CLOSE_DEADLINE_S, shield=True):
+                    await close_imports(node.store)
 
 
 @asynccontextmanager

@@ -359,12 +359,6 @@ class ProcessNetwork:
         self.listeners[listener] = None
         return listener
 
-    def count_internal(self) -> int:
-        """Count the open connections within the cluster; pools keep idle ones to other clusters."""
-        hosts = self._internet.hosts
-        targets = [stream._outgoing.target for stream in self.streams]
-        return sum(hosts.get(target.address) is target for target in targets)
-
     def die(self, *, with_machine: bool) -> None:
         """End all connections. The kernel closes them, unless the machine is dead as well."""
         for listener in list(self.listeners):

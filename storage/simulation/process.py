@@ -114,7 +114,7 @@ class Process:
                 with self._scope:
                     async with trio.open_nursery() as self._nursery:
                         await main()
-                        self.left_open = self._network.count_internal(), self._disk.open_files
+                        self.left_open = len(self._network.streams), self._disk.open_files
                         self._nursery.cancel_scope.cancel()
             except (Exception, BaseExceptionGroup, ProcessDiedError):
                 if not self.is_dead:

@@ -34,6 +34,11 @@ class Notifier:
             for arn, url in settings.notification_targets.items()
         }
 
+    async def aclose(self) -> None:
+        """Close the connections to all targets."""
+        for target in self._targets.values():
+            await target.aclose()
+
     async def route(self, event: Event) -> list[Errand]:
         """Return an errand for each rule that matches an event.
 

@@ -116,6 +116,12 @@ class Replicator:
         senders = [self._new_sender(self._connect(url)) for _ in range(TRACKS)]
         self._tracks[arn] = [_Track(sender, trio.Lock()) for sender in senders]
 
+    async def aclose(self) -> None:
+        """Close the connections to all destinations."""
+        for tracks in self._tracks.values():
+            for track in tracks:
+                await track.sender.aclose()
+
     async def refresh_targets(self) -> None:
         """Take over new and changed targets from the store."""
         for arn, url in ({} if self._stored is None else await self._stored.read()).items():

@@ -167,6 +167,10 @@ class Sender:
         former, self._remote = self._remote, remote
         await former.aclose()
 
+    async def aclose(self) -> None:
+        """Close the connection."""
+        await self._remote.aclose()
+
     async def _change(
         self,
         key: str,

@@ -79,6 +79,11 @@ class Synchronizer:
         self._realms = realms
         self._clients: dict[str, HttpClient] = {}
 
+    async def aclose(self) -> None:
+        """Close the connections to all clusters."""
+        for client in self._clients.values():
+            await client.aclose()
+
     async def route(self, event: Event) -> list[Errand]:
         """Return the errand for an event; none if the container is not synchronized."""
         container = await self._engine.container(event.account, event.container)
