@@ -75,10 +75,28 @@ def possible_payloads(writes: Sequence[Write]) -> dict[Slot, set[str | None]]:
     for write in writes:
         for slot in () if write.is_certain else write.slots:
             possible.setdefault(slot, {None}).add(write.payload)
-    for write in writes:
-        if write.slots[0].payload:  # the deletion of a version may uncover any other
-            possible.pop(write.slots[0]._replace(payload=""), None)
+    current = {write.slots[0]: write.payload for write in writes if write.is_certain}
+    for version in [write.slots[0] for write in writes if write.slots[0].payload]:
+        key = version._replace(payload="")
+        if current.get(key) == version.payload:
+            possible[key] = _uncovered(key, writes, possible)
     return possible
+
+
+def _uncovered(
+    key: Slot, writes: Sequence[Write], possible: Mapping[Slot, set[str | None]]
+) -> set[str | None]:
+    """Return what a key may hold after the deletion of its current version.
+
+    That is any remaining version, because an import need not keep the order of `writes`.
+    """
+    versions = [
+        payloads for slot, payloads in possible.items() if slot.payload and slot[:2] == key[:2]
+    ]
+    uncovered = {payload for payloads in versions for payload in payloads}
+    has_marker = any(write.slots[0] == key and not write.payload for write in writes)
+    may_be_absent = has_marker or all(None in payloads for payloads in versions)
+    return uncovered if may_be_absent else uncovered - {None}
 
 
 class Tenant:

@@ -148,8 +148,12 @@ class Failover(WithSecondCluster, Procedure):
         return await self._operate("catch up", self._standby, status)
 
     async def _check_standby(self, occasion: str, to_keep: set[str]) -> None:
-        """Check its contents, and that it has some payloads in place or has set them aside."""
+        """Check its contents, and that it has set some payloads aside unless both have them."""
         contents = await self._tenant.check(self._standby, occasion)
+        if in_place := to_keep.intersection(contents.values()):
+            # The tenant allows a write that may have been lost to show at either site.
+            own = in_place.difference((await self._tenant.read(self._primary)).values())
+            expect(not own, f"{occasion}, only the standby shows {sorted(own)}")
         if to_keep:
             for bucket in await self._operate("list recovered", self._standby, _recovered_buckets):
                 contents |= await self._tenant.read_versions(self._standby, bucket)

@@ -6,6 +6,7 @@ from storage.simulation import run
 from storage.simulation.cluster import Shape
 from storage.simulation.scenarios import shaped
 from storage.simulation.tenant import Slot, Write, possible_payloads
+from storage.sites.mirror import Mirror
 
 KEY = Slot("bucket", "key")
 ONE, TWO = KEY._replace(payload="one"), KEY._replace(payload="two")
@@ -21,17 +22,33 @@ CASES = {
 }
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("outcome", CASES)
-@pytest.mark.sample(outcome=["sites: restore_primary", "import: complete", "master key: retired"])
-def test_a_procedure_loses_nothing(outcome, monkeypatch):
+def simulate(outcome, monkeypatch):
     activity, seed = CASES[outcome]
     monkeypatch.setattr(run, "ACTIVITIES", (activity,))
     nodes = 3 if activity is run.Join else 1
     with shaped(Shape(nodes, 1, nodes, 1)).applied():
-        report = run.simulate(seed, 20)
+        return run.simulate(seed, 20)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("outcome", CASES)
+@pytest.mark.sample(outcome=["sites: restore_primary", "import: complete", "master key: retired"])
+def test_a_procedure_loses_nothing(outcome, monkeypatch):
+    report = simulate(outcome, monkeypatch)
     assert not report.violation
     assert report.outcomes[outcome]
+
+
+@pytest.mark.long
+def test_a_former_primary_that_keeps_its_own_writes_in_place_is_noticed(monkeypatch):
+    revise = Mirror._revise
+
+    async def spare_own(mirror, container, stored, remote):
+        is_own = mirror.recovery._may_be_own(stored)
+        return not is_own and await revise(mirror, container, stored, remote)
+
+    monkeypatch.setattr(Mirror, "_revise", spare_own)
+    assert "after failing back" in simulate("sites: force_promotion", monkeypatch).violation
 
 
 def test_only_the_last_acknowledged_write_or_an_unknown_one_may_show():
@@ -43,4 +60,17 @@ def test_only_the_last_acknowledged_write_or_an_unknown_one_may_show():
 def test_a_version_stays_until_it_is_deleted():
     writes = [Write((KEY, ONE), "one", 1), Write((KEY, TWO), "two", 2), Write((KEY,), None, 3)]
     assert possible_payloads(writes) == {KEY: {None}, ONE: {"one"}, TWO: {"two"}}
-    assert possible_payloads([*writes, Write((TWO,), None, 4)]) == {ONE: {"one"}, TWO: {None}}
+    writes.append(Write((TWO,), None, 4))
+    assert possible_payloads(writes) == {KEY: {None}, ONE: {"one"}, TWO: {None}}
+
+
+def test_the_deletion_of_an_old_version_does_not_change_the_current_one():
+    writes = [Write((KEY, ONE), "one", 1), Write((KEY, TWO), "two", 2), Write((ONE,), None, 3)]
+    assert possible_payloads(writes)[KEY] == {"two"}
+
+
+def test_the_deletion_of_the_current_version_uncovers_another():
+    writes = [Write((KEY, ONE), "one", 1), Write((KEY, TWO), "two", 2)]
+    assert possible_payloads([*writes, Write((TWO,), None)])[KEY] == {"one", "two"}
+    assert possible_payloads([*writes, Write((TWO,), None, 3)])[KEY] == {"one"}
+    assert possible_payloads([writes[0], Write((ONE,), None, 2)])[KEY] == {None}
