@@ -14,6 +14,7 @@ from atoll.world import World
 
 PIECE_SIZE_BYTES = 1024 * 1024
 """How much of a streamed answer is collected before its reader is woken."""
+_CLOSE_DEADLINE_S = 1.0
 
 
 class Download:
@@ -138,6 +139,7 @@ class HttpPool:
             nursery.cancel_scope.cancel()
 
     async def aclose(self) -> None:
-        """Close all connections."""
-        for client in self._clients:
-            await client.aclose()
+        """Close all connections, even if the task is cancelled."""
+        with trio.move_on_after(_CLOSE_DEADLINE_S, shield=True):
+            for client in self._clients:
+                await client.aclose()
