@@ -65,5 +65,6 @@ async def nothing_is_left(cloud: IdentityCloud, *, of_parts: bool = True) -> Non
         while await data.runner.read(SYSTEM, lambda tx: tx.where(locations)):
             await trio.sleep(0.02)
     assert await data.account.list("data") == []
-    bucket = await data.account._engine.container(data.account._name, "data")
+    engine = await data.account._engine()
+    bucket = await engine.container(data.account._name, "data")
     assert not (of_parts and bucket) or await data.account.list(parts_of(bucket)) == []
