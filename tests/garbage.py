@@ -27,6 +27,13 @@ def pytest_collection() -> Generator[None, object, object]:
         gc.enable()
 
 
+@pytest.fixture(scope="module", autouse=True)
+def _caches_are_frozen() -> None:
+    """Earlier files leave parsed sources and SQL statements, which each simulation would walk."""
+    gc.collect()
+    gc.freeze()
+
+
 @contextmanager
 def left_in_cycles() -> Iterator[list[object]]:
     """Yield a list that ends up with the objects of the block that only a collection would free."""

@@ -48,6 +48,7 @@ class Source:
         try:
             return tuple(ast.walk(self.tree))
         finally:
+            gc.freeze()
             gc.enable()
 
 
