@@ -1,9 +1,11 @@
 """If a majority is full, writes are refused at once and for good, and deletions work."""
 
+from contextlib import suppress
+
 import pytest
 import trio
 
-from storage.model.errors import OutcomeUnknownError, StoreFullError
+from storage.model.errors import OutcomeUnknownError, StoreError, StoreFullError
 from storage.model.index import TABLES
 from storage.model.listing import Query
 from storage.model.mutation import Promise, PutContainer
@@ -11,6 +13,8 @@ from storage.model.reserved import CONTROL_ACCOUNT
 from storage.model.version_rows import VersionQuery
 from storage.proxy.engine import Attributes, Versioning
 from storage.proxy.registers.agreement import Agreement
+from storage.proxy.registers.recorder import Recorder
+from storage.proxy.registers.writes import Writes
 from storage.replica import reads
 from tests.distinct import distinct_bytes
 from tests.storage.memory_store import BytesBody, memory_store
@@ -85,6 +89,62 @@ async def test_a_refused_write_changes_nothing(bucket, write, past, autojump_clo
     assert await bucket.state() == before
     await WRITES[write](bucket)
     assert await bucket.state() != before
+
+
+@pytest.mark.sample(bucket=["3 of 3"])
+@pytest.mark.parametrize("size_bytes", [10, 100_000])
+async def test_refused_overwrites_do_not_destroy_one_copy_after_another(
+    bucket, size_bytes, autojump_clock
+):
+    """Each voter in turn is the only one with space, and no repair comes between."""
+    possible = [distinct_bytes(size_bytes)]
+    await bucket.put(possible[0])
+    for rank, device in enumerate(bucket.voters):
+        bucket.fill(3)
+        device.writer._floor_bytes = 0
+        bucket.store.records.writes._capacity.full.clear()  # as in another worker
+        body = distinct_bytes(size_bytes + 1 + rank)
+        with suppress(StoreFullError):
+            with suppress(OutcomeUnknownError):
+                await bucket.put(body)
+            possible.append(body)
+    bucket.fill(0)
+    assert (await bucket.state())[1] in possible
+
+
+@pytest.mark.sample(bucket=["2+2"])
+async def test_a_write_that_cannot_be_undone_keeps_its_payload(bucket, monkeypatch, autojump_clock):
+    """One voter stores it and falls silent. Its retry is refused, just as a second voter fails."""
+    old, new = distinct_bytes(100_000), distinct_bytes(100_001)
+    await bucket.put(old)
+    _, second, holder = (device.replica for device in bucket.voters)
+
+    def condition(_):
+        if holder.failed:
+            second.failed = "injected"
+            raise KeyError
+
+    async def lose_holder(*_):
+        bucket.fill(0)
+        holder.failed = "injected"
+
+    async def fill_and_send(*arguments, send=Writes.send, **options):
+        bucket.fill(2)
+        await send(*arguments, **options)
+
+    async def store_and_recover(*arguments, store=Recorder.store, **options):
+        try:
+            await store(*arguments, **options)
+        finally:
+            second.failed = holder.failed = None
+
+    monkeypatch.setattr(Recorder, "store", store_and_recover)
+    monkeypatch.setattr(Writes, "send", fill_and_send)
+    monkeypatch.setattr(Agreement, "cancel", lose_holder)
+    with pytest.raises(StoreError) as raised:
+        await bucket.put(new, condition=condition)
+    assert (await bucket.state())[1] in (old, new)
+    assert raised.type is OutcomeUnknownError
 
 
 async def test_repeated_refusals_take_no_space(bucket, autojump_clock):
