@@ -141,7 +141,8 @@ class Durability(Activity):
                 )
                 if not loss:
                     return ""
-        # Faults may leave one copy. A write in progress may replace it, but must then take effect.
+        # Faults may leave one copy, which a write in progress may replace. If that write is
+        # undone, the commit that removes it reports the loss.
         is_being_replaced = any(
             copy.changed > record.changed and not (copy.is_data and is_same_payload(copy, record))
             for copy in copies.values()
@@ -164,7 +165,7 @@ class Durability(Activity):
                     return f"fragment {number}"
             return ""
         if record.location.where == Where.DAMAGED:
-            return "" if self._cluster.faults.counts["bits rot"] else PAYLOAD
+            return PAYLOAD
         snapshot, machine = snapshots[device], self._cluster.machine_of(device)
         exists = (
             snapshot.get("inline", payload_id) is not None

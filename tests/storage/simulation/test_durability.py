@@ -6,7 +6,9 @@ from collections import Counter
 import pytest
 import trio
 
-from storage.model.mutation import DropFragments, WithdrawObject
+from storage.model.lineage import reissued
+from storage.model.mutation import Authority, DropFragments, PutObject, WithdrawObject
+from storage.model.object import Location, Where, tombstone
 from storage.model.row import STORAGE_CLASS
 from storage.model.tiers import tier_object_of
 from storage.model.trash import to_trash
@@ -47,10 +49,24 @@ async def delete_tier_object(node):
     await node.store.delete_object(await node.store.container("a", target.container), target.name)
 
 
+async def undo_overwrites(node):
+    """Each device in turn takes an overwrite, and gets the record back without its payload."""
+    record, name_hash = await put(node.store, REPLICATED)
+    clock = node.store.records.context.clock
+    for replica in node.replicas.values():
+        newer = tombstone("a", "c", "o", record.container_id, clock.now())
+        await replica.take([PutObject(REPLICATED, name_hash, newer)], 1)
+        hollow = reissued(record, clock.now())._replace(location=Location(Where.DAMAGED))
+        for other in node.replicas.values():
+            undo = PutObject(REPLICATED, name_hash, hollow, authority=Authority.PEER)
+            await other.take([undo], 1)
+
+
 @pytest.mark.parametrize(
     ("destroy", "loss"),
     [
         (trash_records, "its record"),
+        (undo_overwrites, "its payload"),
         (drop_one_fragment, "fragment"),
         (delete_tier_object, "its tier object"),
     ],
@@ -59,6 +75,7 @@ def test_a_loss_is_reported(monkeypatch, destroy, loss):
     monkeypatch.setattr(machine, "DUTIES", ())
     rng = random.Random(0)
     faults = FaultInjector(rng, 3, lambda *_: None)
+    faults.counts["bits rot"] = 1  # it spares a copy, so it excuses no loss
     cluster = Cluster(Shape(1, 3, 3, 1, coded=(2, 1), has_tiers=True), rng, faults)
     run = RunContext(0, 0, cluster, rng, Checker(), (), faults.note, Counter(), False)
     faults.commit_checks.append(Durability(run).check_commit)
