@@ -67,8 +67,15 @@ KINDS = (
     "an operator cancels a change",
     "an operator removes a dead device",
 )
-SHARES = {"a device dies": 0.15, "a node dies": 0.15, "an operator changes the devices": 0.3}
-"""The share of runs that may have a fault, if it is not half: these make a run much longer."""
+SHARES = {
+    "a device dies": 0.15,
+    "a node dies": 0.15,
+    "an operator changes the devices": 0.3,
+    DELETION_STALLS: 0.8,
+}
+"""The share of runs that may have a fault, if it is not half. The rare ones prolong a run."""
+FRAGMENTS_WAIT = "fragments wait for their record until a sweep has passed"
+"""Comes with `CLOCK_OFF`, because only a wrong clock makes such fragments look abandoned."""
 TORN_APPEND = "an append to a pack is torn"
 FAILED_SYNC = "the sync of a pack fails"
 POWER_IN_MOVE = "power goes out during compaction or conversion"
@@ -152,7 +159,7 @@ class FaultInjector:
         self._random = random
         self.note = note
         self.kinds = {kind for kind in KINDS if random.random() < SHARES.get(kind, 0.5)}
-        special = PACK_KINDS | INDEX_KINDS | SLOW_KINDS | SITE_KINDS
+        special = PACK_KINDS | INDEX_KINDS | SLOW_KINDS | SITE_KINDS | {FRAGMENTS_WAIT: CLOCK_OFF}
         self.kinds |= {kind for kind, general in special.items() if general in self.kinds}
         self.counts = Counter(dict.fromkeys((*KINDS, *special), 0))
         self.writer_step: Callable[[Process, str, Path], None] = lambda *_: None

@@ -20,7 +20,7 @@ NOT_SIMULATED = {
 }
 """The jobs that do not run, each with the reason."""
 OPTIONAL_JOBS = ("audit-ages", "importer", "inventory", "ledger", "messenger", "mover", "roster")
-"""Most runs give these no work. They run if an activity needs them, and in some other seeds."""
+"""To save CPU time, these run only if an activity needs them, and in some other seeds."""
 BASIC_JOBS = ("rings", "commit-counts", "features")
 """These also run in the tests of single duties."""
 

@@ -16,7 +16,7 @@ from atoll.together import cancel_when
 from storage.fleet.fence import Fence
 from storage.model import mutation
 from storage.model.container import ContainerRecord
-from storage.model.object import ObjectRecord
+from storage.model.object import FRAGMENTS, ObjectRecord
 from storage.proxy.agreement.voters import Voters
 from storage.proxy.listings.containers import Containers
 from storage.proxy.objects.deletions import Deletions
@@ -25,7 +25,13 @@ from storage.replica.local import LocalReplica
 from storage.rpc.remote import RemoteReplica
 from storage.simulation.activity import Activity, RunContext
 from storage.simulation.cluster import REQUEST_DEADLINE_S
-from storage.simulation.faults import DELETION_STALLS, WRITER_STALLS
+from storage.simulation.faults import (
+    DELETION_STALLS,
+    FRAGMENTS_WAIT,
+    PACK_KINDS,
+    TRANSIENT_KINDS,
+    WRITER_STALLS,
+)
 from storage.simulation.patches import Patch, Real
 from storage.simulation.process import Process
 from storage.simulation.scheduler import owner
@@ -34,7 +40,9 @@ KEEPER_STALL_S_MAX = 4 * REQUEST_DEADLINE_S
 REQUEST_STALL_S_MAX = REQUEST_DEADLINE_S / 2
 REQUEST_STALLS_MAX = 3
 """Of each kind in a day, because the day lasts until the stalled clients have finished."""
-DELETION_RATE, WRITER_RATE = 0.5, 0.2
+RATES = {DELETION_STALLS: 0.5, FRAGMENTS_WAIT: 0.5, WRITER_STALLS: 0.2}
+CALM_SHARE = 0.5
+"""The share of runs with stalled fragments that have no outages: a sweep needs all voters."""
 DESTRUCTIVE = (
     mutation.WithdrawObject,
     mutation.DropFragments,
@@ -72,6 +80,10 @@ def _has_payload(_target: object, record: ObjectRecord, *_: object) -> bool:
     return record.is_data and record.size_bytes > 0
 
 
+def _has_fragments(_target: object, record: ObjectRecord, *_: object) -> bool:
+    return FRAGMENTS in record.system
+
+
 _BEFORE_DELETIONS: tuple[tuple[type, str, Callable[..., bool]], ...] = (
     (LocalReplica, "take", _destroys),
     (LocalReplica, "commit", _destroys),
@@ -93,43 +105,52 @@ class Stalls(Activity):
         super().__init__(run)
         self._day_ended = trio.Event()
         self._request_stalls: list[str] = []
+        shape, faults = run.cluster.shape, run.cluster.faults
+        has_coded_cluster = shape.coded is not None and shape.nodes > 1
+        self._stalls_fragments = has_coded_cluster and FRAGMENTS_WAIT in faults.kinds
+        if self._stalls_fragments and run.draws("calm fragments", CALM_SHARE):
+            faults.kinds -= {*TRANSIENT_KINDS, *PACK_KINDS}
 
     @classmethod
     def is_wanted(cls, run: RunContext) -> bool:
         """Return whether the run may have these faults."""
-        return bool(run.cluster.faults.kinds & {DELETION_STALLS, WRITER_STALLS})
+        return bool(run.cluster.faults.kinds & {DELETION_STALLS, FRAGMENTS_WAIT, WRITER_STALLS})
 
     async def disturb(self) -> None:
         """Stall tasks until cancelled."""
         self._day_ended, self._request_stalls = trio.Event(), []
-        patches = [self._patch(*at, DELETION_STALLS, DELETION_RATE) for at in _BEFORE_DELETIONS]
-        patches.append(self._patch(Recorder, "store", _has_payload, WRITER_STALLS, WRITER_RATE))
+        patches = [self._patch(*at, DELETION_STALLS) for at in _BEFORE_DELETIONS]
+        # A run has only one of these, because two stalls could outlast a write's deadline.
+        if self._stalls_fragments:
+            patches.append(self._patch(Recorder, "store", _has_fragments, FRAGMENTS_WAIT))
+        else:
+            patches.append(self._patch(Recorder, "store", _has_payload, WRITER_STALLS))
         with ExitStack() as stack:
             stack.callback(self._day_ended.set)
             for patch in patches:
                 stack.enter_context(patch.applied())
             await trio.sleep_forever()
 
-    def _patch(
-        self, holder: type, name: str, applies: Callable[..., bool], kind: str, rate: float
-    ) -> Patch:
+    def _patch(self, holder: type, name: str, applies: Callable[..., bool], kind: str) -> Patch:
         async def call(real: Real, instance: object, *arguments: Any, **options: Any) -> Any:
             if applies(*arguments):
-                await self._stall(kind, rate, f"{holder.__name__}.{name}")
+                await self._stall(kind, f"{holder.__name__}.{name}")
             return await real(instance, *arguments, **options)
 
         return Patch(holder, name, call)
 
-    async def _stall(self, kind: str, rate: float, where: str) -> None:
-        process, is_request = owner.get(), kind == WRITER_STALLS or not _in_keeper()
+    async def _stall(self, kind: str, where: str) -> None:
+        process, is_request = owner.get(), kind != DELETION_STALLS or not _in_keeper()
         if is_request and self._request_stalls.count(kind) == REQUEST_STALLS_MAX:
             return
-        if not isinstance(process, Process) or not self._run.cluster.faults.happens(kind, rate):
+        faults = self._run.cluster.faults
+        if not isinstance(process, Process) or not faults.happens(kind, RATES[kind]):
             return
         if is_request:
             self._request_stalls.append(kind)
-        stall_s_max = REQUEST_STALL_S_MAX if is_request else KEEPER_STALL_S_MAX
-        stall_s = stall_s_max * self._run.random.random() ** 2
+        stall_s = REQUEST_STALL_S_MAX if is_request else KEEPER_STALL_S_MAX
+        if kind != FRAGMENTS_WAIT:
+            stall_s *= self._run.random.random() ** 2
         self._run.note(process.name, f"stalls for {stall_s:.3f} s before {where}")
         with trio.move_on_after(stall_s, shield=True) as scope:
             async with trio.open_nursery() as nursery:

@@ -54,6 +54,9 @@ LOOKS_MAX = 10
 LOOK_INTERVAL_S_MAX = 0.5
 # Sizes in bytes: inline, one block, several blocks.
 SIZES = (0, 16, 900, 1024, 1025, 20_000, 65_536, 65_537, 150_000)
+CODED_SIZE_BYTES = 20_000
+CODED_SHARE = 0.5
+"""The share of erasure coded runs that write many fragments; other short runs may write none."""
 SPARE_NAME = (SPARE, "o")
 SPARE_SIZE_BYTES = 40
 # These errors mean that the operation certainly changed nothing.
@@ -132,6 +135,10 @@ def draw_mixture(random: Random, shape: Shape) -> Mixture:
     sizes = tuple(SIZES[random.randrange(len(SIZES))] for _ in range(3))
     pause_s_max = PAUSES_S_MAX[random.randrange(len(PAUSES_S_MAX))]
     operations = (*operations, "put", "get")
+    if shape.coded is not None and random.random() < CODED_SHARE:
+        names = tuple((max(containers), name) for name in NAMES)
+        operations += ("put",) * (len(operations) // 4)
+        return Mixture(operations, names, is_owned, (CODED_SIZE_BYTES, sizes[0]), pause_s_max)
     if random.random() < RACES:
         return Mixture(
             RACE, names[:1], is_owned=False, sizes=sizes[:1], pause_s_max=PAUSES_S_MAX[0]

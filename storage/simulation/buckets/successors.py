@@ -55,7 +55,6 @@ class RecreatedAccounts(_Successors):
     """An account is deleted with its contents, and created again before or while it is reaped."""
 
     account = "AUTH_transient"
-    rounds = 1
 
     async def run_round(self) -> None:
         """Delete the account, and usually write to it again, also under an earlier key."""
@@ -69,4 +68,5 @@ class RecreatedAccounts(_Successors):
         await client.send(request, refusals=[NO_BUCKET])
         if client.chance(0.8):
             await client.pause(REAPER_S_MAX)
-            await self._fill(client.choose("", *(key for key, _ in bucket.objects)))
+            keys = [key for key, _ in bucket.objects]  # a stalled reaper has listed these
+            await self._fill(client.choose(*keys) if keys and client.chance(0.85) else "")
