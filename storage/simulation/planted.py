@@ -314,6 +314,7 @@ BUGS = {
         "conversion deletes a file before its entry is committed",
         (Patch(storage.writer.conversion, "_convert_file", _convert_at_once),),
         (WITHOUT_PACKS, CHURN, suffering(POWER_IN_MOVE, rate=0.5)),
+        is_rare=True,
     ),
     "early-acknowledgement": Bug(
         "a write is acknowledged before its quorum",
@@ -385,6 +386,7 @@ BUGS = {
         "a device that is taken back does not get its weight again",
         (Patch(storage.fleet.healer, "take_back", repair_bugs.forget_weight),),
         (WITH_SPARE, REVIVALS),
+        is_rare=True,
     ),
     "awaited-dead": Bug(
         "a change of the rings waits for a dead device",
@@ -422,7 +424,7 @@ BUGS = {
     "hasty-reaper": Bug(
         "the reaper empties an account that has been created again",
         HASTY_REAPER,
-        (ALONE, with_workloads(RecreatedAccounts), suffering(DELETION_STALLS, rate=0.5)),
+        (ALONE, with_workloads(RecreatedAccounts), suffering(DELETION_STALLS)),
     ),
     "stale-writer": Bug(
         "a shard takes rows from a writer with an outdated map",

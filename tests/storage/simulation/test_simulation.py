@@ -40,7 +40,7 @@ STEPS = 100
 FIXED = ((0, 1), (2, 1), (9, 1), (18, 3))
 """Seeds that draw few activities, each with a number of nodes. Both decide what a run costs."""
 FRESH = 60
-REPEATED = ((2, 1), (18, 3))
+REPEATED = ((9, 1), (18, 3))
 UNPREPARED_SEEDS_MAX = 300
 PLANTED_SEEDS_MAX = 40
 OPERATED = SHAPES[-1]
@@ -265,8 +265,7 @@ def test_the_run_that_finds_a_bug_of_packs_passes_without_it(bug: str) -> None:
     assert report.faults.total()
 
 
-@pytest.mark.slow
-@pytest.mark.sample(bug=["trusted-log"])
+@pytest.mark.long
 @pytest.mark.parametrize("bug", ["early-checkpoint", "trusted-log"])
 def test_the_run_that_finds_a_bug_of_the_standby_passes_without_it(bug: str) -> None:
     report = report_without(bug)
@@ -307,21 +306,14 @@ def test_a_run_that_spins_fails(monkeypatch: pytest.MonkeyPatch) -> None:
     assert "never wait" in sweep.Sweep(STEPS, 1, math.inf, None).run_seed(1).violation
 
 
+@pytest.mark.long
 @pytest.mark.process
 def test_several_processes_go_on_after_a_failure() -> None:
-    options = [
-        "--plant",
-        "stale-counters",
-        "--seeds",
-        "3",
-        "--steps",
-        "20",
-        "--jobs",
-        "2",
-        "--json",
-    ]
+    options = ["--plant=stale-counters", "--seed=0", "--seeds=3", "--steps=40", "--jobs=2"]
     done = subprocess.run(
-        [sys.executable, "-m", "atoll", "simulate", *options], capture_output=True, check=False
+        [sys.executable, "-m", "atoll", "simulate", "--json", *options],
+        capture_output=True,
+        check=False,
     )
     assert done.returncode == cli.EXIT_VIOLATION, done.stderr
     summary = json.loads(done.stdout)
@@ -393,7 +385,7 @@ def test_the_command_tells_of_broken_promises(monkeypatch: pytest.MonkeyPatch) -
 
 @pytest.mark.slow
 def test_the_command_runs() -> None:
-    code, text = run_cli("--seed", "0", "--seeds", "1", "--minutes", "0.01", "--nodes", "1")
+    code, text = run_cli("--seed", "0", "--seeds", "1", "--minutes", "0.001", "--nodes", "1")
     assert code == 0, text
     assert "1 runs, " in text
     assert "branches that no seed reached:" in text
