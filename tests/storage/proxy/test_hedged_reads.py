@@ -10,6 +10,7 @@ import trio
 
 from storage.model.latency import FRESH_S, Meter
 from storage.model.listing import Query
+from storage.proxy.agreement.request_scope import RequestScope, request_scope
 from storage.proxy.agreement.voters import OPTIONAL_S_MAX, Voters
 from storage.proxy.engine import Attributes
 from storage.replica import reads
@@ -64,6 +65,7 @@ async def cluster(policy, network, devices=4):
 
 
 async def get(store, container, stop=SIZE_BYTES):
+    request_scope.set(RequestScope())  # background work would also renew the container's lease
     async with (await store.get_object(container, "o"))[1] as payload:
         assert b"".join([bytes(one) async for one in payload.read(0, stop)]) == DATA[:stop]
 
