@@ -211,7 +211,7 @@ def _signal(process: subprocess.Popen[bytes], number: int) -> None:
 
 def run_parts(commit: str, record: Record, arguments: list[str], jobs: int) -> bool:
     """Run and print the table, also if interrupted; return whether every part has passed."""
-    run = Run(commit, record)
+    run, is_resumed = Run(commit, record), record.unfinished == commit
     if not arguments:
         record.unfinished = commit
         record.save()
@@ -221,7 +221,8 @@ def run_parts(commit: str, record: Record, arguments: list[str], jobs: int) -> b
         files = run.collect(arguments) if run.prepare() else {}
         run.test(files, jobs, are_whole=all((COPY / name).exists() for name in arguments))
         is_finished = True
-        if not arguments:
+        # A build that fails on this machine must not end a run that has hours of results.
+        if not arguments and (files or not is_resumed):
             record.unfinished = ""
             record.parts = {
                 name: result for name, result in record.parts.items() if (COPY / name).exists()
@@ -242,6 +243,9 @@ def main(arguments: list[str]) -> int:
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         if number == signal.SIGINT or signal.getsignal(number) != signal.SIG_IGN:  # nohup
             signal.signal(number, signal.default_int_handler)
+    # Hooks inherit these, and with them `freeze` would reset the user's own files and index.
+    for name in ("GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE"):
+        os.environ.pop(name, None)
     LOGS.mkdir(parents=True, exist_ok=True)
     with (LOGS / "lock").open("w") as lock:
         try:

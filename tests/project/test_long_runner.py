@@ -138,6 +138,25 @@ def test_another_clone_finishes_an_interrupted_run_while_work_goes_on(repository
     assert '"unfinished": ""' in (clone.path / RESULTS).read_text()
 
 
+BROKEN_BUILD = FILES | {"Makefile": "prepare-long:\n\tfalse\n"}
+
+
+def test_a_failed_build_ends_a_new_run_but_not_a_resumed_one(repository, monkeypatch):
+    repository.commit(BROKEN_BUILD)
+    monkeypatch.chdir(repository.path)
+    for unfinished in ("", repository.git("rev-parse", "HEAD").strip()):
+        Record(unfinished).save()
+        assert repository.run() == (1, [], [])
+        assert Record.load().unfinished == unfinished
+
+
+def test_gits_variables_do_not_lead_to_uncommitted_work(repository):
+    repository.commit(BROKEN_BUILD)
+    (repository.path / "product.py").write_text("uncommitted")
+    repository.run(GIT_DIR=f"{repository.path}/.git", GIT_WORK_TREE=str(repository.path))
+    assert (repository.path / "product.py").read_text() == "uncommitted"
+
+
 @pytest.mark.parametrize(
     ("variables", "results", "message"),
     [
