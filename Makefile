@@ -15,6 +15,7 @@ BUILD_INPUTS := pyproject.toml setup.py constraints.txt tools/install.sh tools/u
                 $(wildcard native/*.py native/src/*.[ch])
 COMPILED_INPUTS := tools/compile.py $(shell find atoll storage -name '*.py')
 BIN := .venv/bin
+QUIET_UNLESS_FAILED := >.venv/compile.log || { cat .venv/compile.log >&2; exit 1; }
 
 # Some machines forbid it; a cloud's processes would then all compile the same sources at each start.
 unexport PYTHONDONTWRITEBYTECODE
@@ -166,11 +167,11 @@ build/tiny.qcow2: $(shell find compute/tiny -type f) | .venv-clients/installed
 # The data path as machine code; interpreted it does the same, more slowly.
 .venv/compiled: .venv/installed-run $(COMPILED_INPUTS)
 	@echo "compile: the data path (takes some minutes)" >&2
-	@flock .venv/compile.lock $(BIN)/python tools/compile.py >/dev/null
+	@flock .venv/compile.lock $(BIN)/python tools/compile.py $(QUIET_UNLESS_FAILED)
 	@touch $@
 
 # The same C code without optimization, unless an optimized build is current.
 .venv/compiled-for-tests: .venv/installed-run $(COMPILED_INPUTS)
 	@echo "compile: the data path, unoptimized" >&2
-	@flock .venv/compile.lock $(BIN)/python tools/compile.py --unoptimized >/dev/null
+	@flock .venv/compile.lock $(BIN)/python tools/compile.py --unoptimized $(QUIET_UNLESS_FAILED)
 	@touch $@

@@ -267,7 +267,7 @@ class Agreement:
         A device that took the lost write has dropped the payload, and gets only the record back.
         Without this check, a few lost writes could destroy all copies before one is repaired.
         """
-        if record.location.where not in (*_WHOLE, Where.DAMAGED):
+        if record.location.where not in (Where.INLINE, Where.FILE, Where.DAMAGED):
             return True
         copies = await self._voters.read_each(
             lambda replica: replica.read(reads.VERSION, name.prefix, record.version_id),
