@@ -12,7 +12,7 @@
 #   make test SANDBOX=COMMAND                  run the tests inside it, once all is installed (all tiers)
 
 BUILD_INPUTS := pyproject.toml setup.py constraints.txt tools/install.sh tools/uv.sh \
-                $(wildcard native/*.py native/src/*.[ch])
+                $(wildcard native/*.py native/src/*.h native/src/*/*.[ch])
 COMPILED_INPUTS := tools/compile.py $(shell find atoll storage -name '*.py')
 BIN := .venv/bin
 QUIET_UNLESS_FAILED := >.venv/compile.log || { cat .venv/compile.log >&2; exit 1; }

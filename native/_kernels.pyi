@@ -1,4 +1,4 @@
-"""What cffi builds from native/src/kernels.h."""
+"""What cffi builds from native/src/exports.h."""
 
 from collections.abc import Sequence
 from typing import TypeAlias

@@ -1,4 +1,4 @@
-"""Block reads from local and remote devices; see native/src/block.h.
+"""Block reads from local and remote devices; see native/src/block/block.h.
 
 Like native/ffi.py, this file calls C, so it checks everything that memory safety needs.
 """

@@ -19,7 +19,7 @@ _SOURCES = _ROOT / "native" / "src"
 COMPILER_FLAGS = ["-O3", "-std=gnu11", "-Wall", "-Wextra", "-fvisibility=hidden"]
 LIBRARIES = ["ssl", "crypto"]
 """The system's OpenSSL. No object is shared with Python's `ssl`, which may have its own copy."""
-_HEADERS = ("kernels.h", *re.findall('#include "(.+)"', (_SOURCES / "volume.h").read_text("utf-8")))
+_HEADERS = re.findall('#include "(.+)"', (_SOURCES / "exports.h").read_text("utf-8"))
 
 
 def _declarations() -> str:
@@ -35,8 +35,8 @@ ffibuilder.set_source(
     "native._kernels",
     "\n".join(f'#include "{name}"' for name in _HEADERS),
     # setuptools wants paths relative to setup.py.
-    sources=sorted(str(path.relative_to(_ROOT)) for path in _SOURCES.glob("*.c")),
-    depends=sorted(str(path.relative_to(_ROOT)) for path in _SOURCES.glob("*.h")),
+    sources=sorted(str(path.relative_to(_ROOT)) for path in _SOURCES.rglob("*.c")),
+    depends=sorted(str(path.relative_to(_ROOT)) for path in _SOURCES.rglob("*.h")),
     include_dirs=[str(_SOURCES.relative_to(_ROOT))],
     libraries=LIBRARIES,
     extra_compile_args=COMPILER_FLAGS,

@@ -1,7 +1,7 @@
 """Streams that Python and native code use in turns, plain or with TLS.
 
 Native code cannot use a connection of Python's `ssl`, so these have their TLS from the system's
-OpenSSL; see native/src/connection.h.
+OpenSSL; see native/src/connection/connection.h.
 """
 
 from __future__ import annotations

@@ -16,7 +16,7 @@ LEVEL_VARIABLE: Final = "ATOLL_NATIVE_LEVEL"
 
 
 class Level(IntEnum):
-    """Dispatch levels, each including those before it, numbered as in native/src/kernels.h."""
+    """Dispatch levels, each including those before it, numbered as `enum kernel_level` in C."""
 
     PORTABLE = 0
     """Plain C on any machine."""

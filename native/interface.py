@@ -13,7 +13,7 @@ FRAGMENTS_MAX: Final = 64
 
 
 class CrcKind(IntEnum):
-    """The cyclic redundancy checks, numbered as in native/src/kernels.h."""
+    """The cyclic redundancy checks, numbered as in native/src/kernels/kernels.h."""
 
     CRC_32 = 0
     CRC_32C = 1

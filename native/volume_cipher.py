@@ -1,4 +1,4 @@
-"""AES-256-XTS for the data blocks of a volume; see native/src/volume_cipher.h.
+"""AES-256-XTS for the data blocks of a volume; see native/src/volume/cipher.h.
 
 Like native/ffi.py, this file calls C, so it checks everything that memory safety needs.
 """

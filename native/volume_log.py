@@ -39,7 +39,7 @@ _COUNT_MAX: Final = (1 << 32) - 1
 ENTRY: Final = np.dtype(
     [("address", "u8"), ("count", "u8"), ("place", "u8"), ("lag", "u4"), ("kind", "u4")]
 )
-"""An entry, opened; see `struct volume_entry` in native/src/volume_log.h."""
+"""An entry, opened; see `struct volume_entry` in native/src/volume_log/log.h."""
 
 
 class Kind(IntEnum):

@@ -27,7 +27,7 @@ _GAP: Final = np.dtype([("place", "u8"), ("address", "u8"), ("height", "i4")], a
 
 
 class Skip(IntEnum):
-    """See `enum volume_skip` in native/src/volume_map.h."""
+    """See `enum volume_skip` in native/src/volume/map.h."""
 
     NOTHING = 0
     COVERED = lib.VOLUME_SKIP_COVERED

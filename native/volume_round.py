@@ -1,4 +1,4 @@
-"""Runs the fast paths of several volumes in parallel; see native/src/volume_round.h."""
+"""Runs the fast paths of several volumes in parallel; see native/src/volume/round.h."""
 
 from __future__ import annotations
 

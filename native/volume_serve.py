@@ -57,7 +57,7 @@ class Outcome(IntEnum):
 
 @dataclass(slots=True)
 class LineState:
-    """See `struct volume_line` in native/src/volume_serve.h. `Front.serve` changes it."""
+    """See `struct volume_line` in native/src/volume/serve.h. `Front.serve` changes it."""
 
     socket: int | NativeStream
     sent: int
@@ -69,7 +69,7 @@ class LineState:
 
 @dataclass(frozen=True, slots=True)
 class Tail:
-    """Where a log can be written to; see `struct volume_front` in native/src/volume_serve.h."""
+    """Where a log can be written to; see `struct volume_front` in native/src/volume/serve.h."""
 
     descriptor: int
     data_offset: int

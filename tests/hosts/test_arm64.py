@@ -15,7 +15,7 @@ pytestmark = [pytest.mark.long, pytest.mark.process, pytest.mark.root]
 def compiler(system):
     headers = f"-idirafter {system}/usr/include -idirafter {system}/usr/include/aarch64-linux-gnu"
     linked = " ".join(f"{system}/usr/lib/aarch64-linux-gnu/lib{name}.so" for name in LIBRARIES)
-    return f"aarch64-linux-gnu-gcc -Werror -Inative/src {headers} native/src/*.c {linked}"
+    return f"aarch64-linux-gnu-gcc -Werror -Inative/src {headers} native/src/*/*.c {linked}"
 
 
 def shell(script, folder):

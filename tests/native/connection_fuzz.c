@@ -7,7 +7,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "connection.h"
+#include "connection/connection.h"
 #include "fuzz.h"
 
 enum { DATA_BYTES = 600000, STEPS_MAX = 100000 };

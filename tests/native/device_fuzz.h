@@ -11,8 +11,8 @@
 #include <unistd.h>
 
 #include "fuzz.h"
-#include "kernels.h"
-#include "volume.h"
+#include "kernels/kernels.h"
+#include "volume/volume.h"
 
 enum { BLOCK = VOLUME_BLOCK_BYTES };
 

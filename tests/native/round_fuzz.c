@@ -3,8 +3,8 @@
 #include <stdlib.h>
 #include <sys/eventfd.h>
 
-#include "clock.h"
-#include "volume_round.h"
+#include "system/clock.h"
+#include "volume/round.h"
 
 enum { FRONTS = 9, FOR_EVER_US = 2000000000 };
 

@@ -30,6 +30,13 @@ from native.volume import (
 SOURCES = Path(native.__file__).parent / "src"
 FLAGS = ("-std=gnu11", "-O1", "-g", "-fsanitize=address,undefined", "-fno-sanitize-recover=all")
 LINKED = [f"-l{name}" for name in LIBRARIES]
+VOLUME_SOURCES = [
+    path
+    for folder in ("kernels", "connection", "volume_log", "block", "volume")
+    for path in sorted(SOURCES.glob(f"{folder}/*.c"))
+    # Volumes use neither, and their vector code takes long to compile with sanitizers.
+    if not path.name.startswith(("rs", "md5"))
+]
 KEY = 0x1122334455667788
 DATA = bytes(range(256)) * 16 + bytes(4096)
 
@@ -40,9 +47,7 @@ DATA = bytes(range(256)) * 16 + bytes(4096)
 def test_maps_are_what_was_written_to_them(check: str, tmp_path: Path) -> None:
     """Thousands of random changes, copies and stored pages, in C with sanitizers."""
     program = tmp_path / "check"
-    # Volumes use neither, and their vector code takes long to compile with sanitizers.
-    used = (path for path in SOURCES.glob("*.c") if not path.name.startswith(("rs", "md5")))
-    sources = [Path(__file__).with_name(check), *sorted(used)]
+    sources = [Path(__file__).with_name(check), *VOLUME_SOURCES]
     subprocess.run(
         ["gcc", *FLAGS, f"-I{SOURCES}", *sources, *LINKED, "-o", str(program)], check=True
     )

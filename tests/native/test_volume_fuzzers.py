@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import trustme
 
-from tests.native.test_volume_core import FLAGS, LINKED, SOURCES
+from tests.native.test_volume_core import FLAGS, LINKED, SOURCES, VOLUME_SOURCES
 
 pytestmark = [pytest.mark.long, pytest.mark.process]
 
@@ -24,7 +24,7 @@ def build(folder, name, sources):
 
 @pytest.fixture(scope="module")
 def fuzzer(tmp_path_factory):
-    return build(tmp_path_factory.mktemp("fuzzer"), "volume_fuzz", sorted(SOURCES.glob("*.c")))
+    return build(tmp_path_factory.mktemp("fuzzer"), "volume_fuzz", VOLUME_SOURCES)
 
 
 @pytest.mark.parametrize(
@@ -39,7 +39,7 @@ def test_a_connection_delivers_only_what_was_sent(tmp_path):
     authority, pem = trustme.CA(), tmp_path / "node.pem"
     own = authority.issue_cert("node").private_key_and_cert_chain_pem
     pem.write_bytes(own.bytes() + authority.cert_pem.bytes())
-    sources = SOURCES / "connection.c", SOURCES / "tls_context.c"
+    sources = sorted(SOURCES.glob("connection/*.c"))
     fuzz(build(tmp_path, "connection_fuzz", sources), pem, 500)
 
 

@@ -6,8 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "kernels.h"
-#include "volume.h"
+#include "kernels/kernels.h"
+#include "volume/volume.h"
 
 enum { BLOCKS = 3000, COPIES = 4, DISK_BLOCKS = 8192, SPREAD = 7919 };
 

@@ -7,8 +7,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "kernels.h"
-#include "volume.h"
+#include "kernels/kernels.h"
+#include "volume/volume.h"
 
 enum { WORDS = VOLUME_PAGE_WORDS, SPAN = 3 * WORDS, SPANS = 4, MAPS = 4, DISK = 8192, BATCH = 5 };
 

@@ -1,7 +1,7 @@
 """A line: a channel that carries nothing but the appends to one mirror.
 
 A call between two event loops takes longer than a fast disk's sync. On a line, native code sends
-the append, syncs the home copy meanwhile, and answers the client (`native/src/volume_flush.c`).
+the append, syncs the home copy meanwhile, and answers the client (`native/src/volume/flush.c`).
 Appends that need no sync are not acknowledged, so large writes wait for no round trip.
 
 An append is a `struct volume_append`, its entries, and their blocks. `END` follows the last one.

@@ -1,0 +1,72 @@
+/* A bounded cache of open files. Reopening one costs a few microseconds, so any may be evicted. */
+#define _GNU_SOURCE
+#include <errno.h>
+#include <fcntl.h>
+#include <sys/syscall.h>
+#include <sys/uio.h>
+#include <unistd.h>
+
+#include "block/block.h"
+
+enum {
+    OPEN_FLAGS = O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK,
+    CACHED_LOOKUP = 0x20 /* RESOLVE_CACHED, which headers before Linux 5.12 lack */
+};
+
+uint64_t block_path_key(const char *path)
+{
+    uint64_t hash = 0xcbf29ce484222325u; /* FNV-1a */
+    for (; *path; path++)
+        hash = (hash ^ (uint8_t)*path) * 0x100000001b3u;
+    return (hash ^ hash >> 32) | (uint64_t)1 << 63;
+}
+
+/* Fails if the lookup needs the disk. An older kernel waits for the disk instead. */
+static int open_nowait(const char *path)
+{
+#ifdef SYS_openat2
+    uint64_t how[] = {OPEN_FLAGS, 0, CACHED_LOOKUP};
+    int descriptor = (int)syscall(SYS_openat2, AT_FDCWD, path, how, sizeof how);
+    if (descriptor >= 0 || (errno != ENOSYS && errno != EINVAL && errno != EPERM))
+        return descriptor;
+#endif
+    return open(path, OPEN_FLAGS);
+}
+
+static void evict(struct block_descriptor *slot)
+{
+    if (slot->key)
+        close(slot->descriptor);
+    slot->key = 0;
+}
+
+int block_open(struct block_descriptor *cache, size_t size, uint64_t key, const char *path,
+               int may_wait)
+{
+    struct block_descriptor *slot = &cache[key % size];
+    if (slot->key != key) {
+        evict(slot);
+        slot->descriptor = may_wait ? open(path, OPEN_FLAGS) : open_nowait(path);
+        slot->key = slot->descriptor < 0 ? 0 : key;
+    }
+    return slot->descriptor;
+}
+
+void block_close(struct block_descriptor *cache, size_t size, uint64_t key)
+{
+    if (cache[key % size].key == key)
+        evict(&cache[key % size]);
+}
+
+void block_close_all(struct block_descriptor *cache, size_t size)
+{
+    for (size_t i = 0; i < size; i++)
+        evict(&cache[i]);
+}
+
+int block_read_nowait(int descriptor, uint8_t *data, size_t length, uint64_t offset)
+{
+    struct iovec part = {data, length};
+    return descriptor >= 0 &&
+           preadv2(descriptor, &part, 1, (off_t)offset, RWF_NOWAIT) == (ssize_t)length;
+}
