@@ -19,7 +19,7 @@ class Grant:
 
     It covers only objects that have no access control list, are not encrypted, and do not refer to
     other objects by name, because those need further decisions. The caller may see all of such an
-    object's headers, and the bucket's configuration adds none.
+    object's headers.
 
     Attributes:
         credential: the access key and scope exactly as a Signature Version 4 names them, such as
@@ -36,6 +36,7 @@ class Grant:
         may_read_versions: whether it also covers requests with the parameter versionId.
         may_see_missing: whether a missing object is answered with NoSuchKey.
         user: the caller's name in the access log; empty for anonymous callers.
+        headers: what the bucket's configuration adds to every response, before Content-Length.
     """
 
     credential: bytes
@@ -50,6 +51,7 @@ class Grant:
     may_read_versions: bool
     may_see_missing: bool
     user: str
+    headers: tuple[tuple[bytes, bytes], ...] = ()
 
 
 class GrantUse(NamedTuple):
