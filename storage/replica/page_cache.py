@@ -21,8 +21,13 @@ HITS_UNTIL_WARM: Final = 64
 MISS_S_MIN: Final = 0.0001
 """A quicker read stalled nobody, so the kernel is not asked about it."""
 SLOW_MISS_S: Final = 0.05
-SLOW_FOR_S: Final = 60.0
-"""After a miss of `SLOW_MISS_S`, reads stay in threads for so long."""
+SLOW_FACTOR: Final = 20.0
+"""After a slow miss, reads stay in threads for this multiple of its duration.
+
+So slow misses stall the event loop for about 5 % of the time at most, and a single one on a
+healthy disk does not slow down reads for long.
+"""
+SLOW_FOR_S_MAX: Final = 60.0
 THREADS_MAX: Final = 8
 DEADLINE_S: Final = 30.0
 T = TypeVar("T")
@@ -89,4 +94,6 @@ class CachedReads:
         now_s = self._clock.monotonic_s()
         self._timer.record(began_s, now_s)
         if now_s - began_s > SLOW_MISS_S:
-            self._slow_until_s, self._hits_needed = now_s + SLOW_FOR_S, HITS_UNTIL_WARM
+            slow_for_s = min(SLOW_FACTOR * (now_s - began_s), SLOW_FOR_S_MAX)
+            self._slow_until_s = max(self._slow_until_s, now_s + slow_for_s)
+            self._hits_needed = HITS_UNTIL_WARM

@@ -3,12 +3,14 @@
 import os
 import threading
 from contextlib import closing, suppress
+from dataclasses import replace
 from unittest.mock import Mock
 
 import pytest
 import trio
 
 from atoll.world import real_world
+from atoll.world.simulated import simulated_world
 from native._kernels import ffi
 from storage.device import large_values
 from storage.device.lmdb_index import LmdbIndex
@@ -75,9 +77,31 @@ def test_a_read_that_does_not_wait_is_no_miss(index, tmp_path):
 
 async def test_reads_of_a_slow_disk_stay_in_threads(replica, monkeypatch):
     monkeypatch.setattr(page_cache, "SLOW_MISS_S", 0)
+    monkeypatch.setattr(page_cache, "SLOW_FACTOR", 1e9)
     for key in [*VALUES, *[b"\0"] * 2 * page_cache.HITS_UNTIL_WARM]:
         assert (await replica.read(GET, key))[1] != threading.get_ident()
     assert replica.read_timer.totals()[0] > 1
+
+
+@pytest.mark.parametrize(("miss_s", "slow_s"), [(0.06, 1.2), (1, 20), (20, 60)])
+async def test_reads_stay_in_threads_in_proportion_to_a_slow_miss(miss_s, slow_s):
+    world = simulated_world(0)
+    disk = Mock(misses=Mock(return_value=0))
+    reads = page_cache.CachedReads(replace(world, disk=disk), Mock())
+
+    def miss():
+        disk.misses.return_value += 1
+        world.clock.skipped_s += miss_s
+
+    async def is_cold_after(pause_s):
+        world.clock.skipped_s += pause_s
+        for _ in range(page_cache.HITS_UNTIL_WARM):
+            await reads.apart(int)
+        return reads.is_cold
+
+    reads.here(miss)
+    assert await is_cold_after(slow_s / 4)
+    assert not await is_cold_after(slow_s)
 
 
 async def test_cold_objects_do_not_send_reads_of_containers_to_threads(replica):
