@@ -78,6 +78,11 @@ class StorageFolder:
         return self.root / "run" / "rate_limits"
 
     @property
+    def leases(self) -> Path:
+        """Whether a process of this node holds a lease; see `LeaseNotice`."""
+        return self.root / "run" / "leases"
+
+    @property
     def volumes(self) -> Path:
         """What the process that serves volumes keeps; absent until it was first needed."""
         return self.root / "volumes"

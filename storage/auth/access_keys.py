@@ -1,8 +1,8 @@
 """Access keys: those in the file of users, and those created later in the store.
 
 In the store, a key is an empty object in a container that belongs to the cluster itself. Its
-metadata holds the secret, encrypted with the cluster's secret and bound to the key's id. The object
-is read for every request, so a deletion takes effect at once; its secret is decrypted only once.
+metadata holds the secret, encrypted with the cluster's secret and bound to the key's id. Readers
+lease the object, so a deletion waits until their leases have expired.
 """
 
 from __future__ import annotations
@@ -31,7 +31,8 @@ from storage.model.listing import LIMIT_MAX, Query
 from storage.model.object import ObjectRecord
 from storage.model.reserved import ACCESS_KEYS, SYSTEM_ACCOUNT
 from storage.model.timestamp import Timestamp
-from storage.proxy.agreement.request_scope import note_record_read
+from storage.proxy.agreement.leases import Leases
+from storage.proxy.agreement.request_scope import note_key_read, request_time
 from storage.proxy.engine import Attributes, BytesBody, Engine
 from storage.proxy.system_containers import ensure_container
 
@@ -71,13 +72,17 @@ class AccessKeys:
         self._identities = {user.name: identity_of(user) for user in users.values()}
         self._fixed = {key.access_key: key for key in _keys_of(users.values(), self._identities)}
         self._read = lru_cache(maxsize=KEYS_KNOWN_MAX)(self._decrypt)
+        self._leases = Leases(self._look_up, engine.lease_terms.begin)
 
     async def find(self, access_key: str) -> AccessKey | None:
         """Return the key with an id, or None if there is no valid one."""
         fixed = self._fixed.get(access_key)
         if fixed is not None or not ACCESS_KEY_FORM.fullmatch(access_key):
             return fixed
-        note_record_read()
+        return await self._leases.record(access_key, request_time())
+
+    async def _look_up(self, access_key: str) -> AccessKey | None:
+        note_key_read()
         record = (await self._engine.look_up(SYSTEM_ACCOUNT, ACCESS_KEYS, access_key)).record
         identity = None if record is None else self._identities.get(record.system[_USER])
         if record is None or identity is None:
@@ -121,16 +126,18 @@ class AccessKeys:
 
     async def delete(self, access_key: str) -> bool:
         """Delete a key from the store; return whether it existed."""
-        if key := await self.find(access_key):
+        if key := self._fixed.get(access_key) or await self._look_up(access_key):
             await self._engine.check_writable(key.identity.account)
         container = await self._engine.container(SYSTEM_ACCOUNT, ACCESS_KEYS)
         if container is None:
             return False
+        has_existed = True
         try:
             await self._engine.delete_object(container, access_key)
         except ObjectMissingError:
-            return False
-        return True
+            has_existed = False  # but another request may have deleted it just now
+        await self._engine.lease_terms.run_out()
+        return has_existed
 
     def _encrypt(self, access_key: str, secret: str) -> str:
         return b64encode(self._sealer.seal(secret.encode(), access_key.encode())).decode("ascii")

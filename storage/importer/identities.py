@@ -122,6 +122,7 @@ async def import_identities(
         merge = await directories.change(job.account, change)
     except IamError as error:
         raise OperatorError(f"the IAM export cannot be imported: {error}") from error
+    await directories.engine.lease_terms.run_out()  # for the keys' new limits
     await audit(job.account, merge.audited)
     for name in merge.new_keys:
         key = export.keys[name]

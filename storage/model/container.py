@@ -22,6 +22,8 @@ SHARDED_VERSION: Final = 2
 RECORDS_KNOWN_MAX: Final = 1024
 VERSIONING: Final = "x-s3-versioning"
 """In a container's metadata: whether it keeps versions of its objects."""
+BUCKET_OWNER: Final = "x-s3-owner"
+"""In a container's metadata: it owns its bucket name. The value is the owner's user name."""
 TIMES: Final = "x-atoll-times"
 """In metadata: the times of creation and last change, in hex, if timestamps were ahead then."""
 MOVE: Final = "x-atoll-move"

@@ -90,6 +90,8 @@ BUCKET_IDS = ReleaseFeature("bucket-ids", "0.5.0", Scope.CLUSTER, "hidden contai
 """The node obeys `storage.model.container.NAMING`."""
 REFUNDS = ReleaseFeature("refunds", "0.5.0", Scope.CLUSTER, "quota refunds for deleted parts")
 """The node obeys `storage.model.object.REFUNDED`, and answers `storage.replica.reads.REFUNDS`."""
+GRANTS = ReleaseFeature("grants", "0.5.0", Scope.CLUSTER, "native reads and leases on access keys")
+"""The node acknowledges changes only after `storage.proxy.agreement.lease_terms` allows it."""
 
 FEATURES = declared_in(globals())  # declare features above this line
 CLUSTER_FEATURES = tuple(one for one in FEATURES if one.scope is Scope.CLUSTER)

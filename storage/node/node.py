@@ -59,6 +59,7 @@ from storage.placement.node_file import NodeIdentity, read_node
 from storage.placement.rings import read_rings
 from storage.placement.rollback import CommitHistory
 from storage.placement.voters import Placement
+from storage.proxy.agreement.lease_notice import LeaseNotice
 from storage.proxy.agreement.voters import Voters
 from storage.proxy.payloads.upload import Intakes
 from storage.proxy.settings import CacheSettings, EngineSettings
@@ -235,9 +236,8 @@ async def open_node(
         peers = Peers(world, cluster, identity, replicas, rpc, epochs, tls, *checks, secret)
         peers.follow(rings)
         followers = local.follow, peers.follow
-        follower = RingFollower(
-            world, folder.rings, rings, placement, epochs, followers, intervals.step_s
-        )
+        step_s = intervals.step_s
+        follower = RingFollower(world, folder.rings, rings, placement, epochs, followers, step_s)
         settings = config[StorageSettings]
         clock = _open_clock(
             world, process_id(identity.number, slot, world.random.randrange(256)), local, settings
@@ -249,6 +249,7 @@ async def open_node(
         hasher = PathHasher(bytes.fromhex(cluster.hash_salt))
         store = Store(world, clock, hasher, placement, voters, _engine_settings(config), time)
         load(MASTER_KEYS)(store, data)
+        store.lease_terms.notice = LeaseNotice(world, folder.leases)
         store.encryption.is_default = settings.object_encryption
         ask = ask_supervisor(world, DataFolder(data))
         store.features = features = ClusterFeatures(record, store, identity, follower, peers, ask)

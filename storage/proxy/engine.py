@@ -23,6 +23,7 @@ from storage.model.policies import Policies
 from storage.model.row import Counters
 from storage.model.timestamp import HybridClock, Timestamp
 from storage.model.version_rows import VersionEntry, VersionQuery
+from storage.proxy.agreement.lease_terms import LeaseTerms
 from storage.proxy.manifest import Manifest
 
 
@@ -231,6 +232,7 @@ class Engine(Protocol):
     clock: HybridClock
     time: ClusterTime
     features: FeatureGate
+    lease_terms: LeaseTerms
 
     @property
     def policies(self) -> Policies:

@@ -29,6 +29,7 @@ from storage.model.timestamp import ZERO, HybridClock, Timestamp
 from storage.model.version_rows import VersionEntry, VersionQuery
 from storage.placement.voters import Placement
 from storage.proxy.agreement.context import EngineContext
+from storage.proxy.agreement.lease_terms import LeaseTerms
 from storage.proxy.agreement.request_scope import request_scope, request_time
 from storage.proxy.agreement.voters import Voters
 from storage.proxy.engine import (
@@ -113,7 +114,8 @@ class Store:
         context = EngineContext(world, clock, hasher, placement, voters, settings, self.time)
         self.records = records = assemble(context, lambda: self.features.is_active(PACKS))
         self.payloads = StoredPayloads(context, lambda: self.features.is_active(PACKS))
-        self.containers = Containers(records)
+        self.lease_terms = LeaseTerms(context, lambda: self.features)
+        self.containers = Containers(records, self.lease_terms)
         self.accounts = Accounts(context, records.containers, self.containers)
         self.moves = MoveFollower(self.containers, settings.attempts_max)
         self.objects = Objects(records, self.payloads, self.moves)

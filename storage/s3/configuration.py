@@ -23,7 +23,6 @@ from storage.model.errors import (
 from storage.model.object import ObjectRecord
 from storage.model.reserved import configuration_of
 from storage.model.sites import require_writable
-from storage.proxy.agreement.leases import run_out
 from storage.proxy.engine import Attributes, BytesBody, Engine, if_unchanged
 from storage.proxy.system_containers import delete_if_unchanged, ensure_container
 from storage.s3.errors import S3Error
@@ -194,11 +193,15 @@ class Configurations:
             container = await self._engine.container(bucket.account, configuration_of(bucket))
             newest = None if container is None else await self._engine.object(container, kind)
             if newest is None or pointer_of(current, kind) in ("", newest.write_id.hex()):
-                if self._engine.has_replicas(bucket):
-                    await run_out()  # the other request's change may not apply everywhere yet
+                await self._let_leases_run_out(bucket)
                 return
             bucket, document = current, newest
         raise OutcomeUnknownError(f"The {kind} of {bucket.name} kept changing during an update.")
+
+    async def _let_leases_run_out(self, bucket: ContainerRecord) -> None:
+        """Wait until a change that another request may have made just now applies everywhere."""
+        is_replicated = self._engine.has_replicas(bucket)
+        await self._engine.lease_terms.run_out(is_replicated_container=is_replicated)
 
     async def _current(self, bucket: ContainerRecord) -> ContainerRecord:
         current = await self._engine.container(bucket.account, bucket.name)
@@ -233,8 +236,7 @@ class Configurations:
         """
         pointer = pointer_of(bucket, kind)
         if not pointer:
-            if self._engine.has_replicas(bucket):
-                await run_out()  # another request may have deleted it just now
+            await self._let_leases_run_out(bucket)
             return False
         await self._engine.update_container(
             bucket.account, bucket.name, {POINTER + kind: ""}, bucket.is_same_generation

@@ -13,7 +13,7 @@ from ipaddress import AddressValueError, IPv4Address
 from typing import Final, NamedTuple
 
 from storage.auth.authenticator import Identity
-from storage.model.container import ContainerRecord
+from storage.model.container import BUCKET_OWNER, ContainerRecord
 from storage.model.errors import (
     ContainerMissingError,
     ObjectMissingError,
@@ -26,7 +26,7 @@ from storage.proxy.engine import Attributes, BytesBody, Engine
 from storage.proxy.system_containers import ensure_container
 from storage.s3.errors import S3Error
 
-OWNER: Final = "x-s3-owner"
+OWNER: Final = BUCKET_OWNER
 """Marks the container that owns its bucket name. The value is the owner's user name."""
 
 FOREIGN_KNOWN_MAX: Final = 1024

@@ -36,12 +36,17 @@ Call = Callable[[], Awaitable[object]]
 
 
 class Hint(NamedTuple):
-    """What an earlier request found."""
+    """What an earlier request found.
+
+    Attributes:
+        has_read_key: describes only the last request: a busy client's key is nearly always leased.
+    """
 
     key_id: str
     access_key: AccessKey | None
     bucket: ContainerRecord
     has_read_records: bool
+    has_read_key: bool
 
     def holds_for(self, request: Request) -> bool:
         """Tell whether a request has found the same rights and the same bucket."""
@@ -66,11 +71,14 @@ class Prefetcher:
         known = self._hints.get((key_id, bucket.name))
         has_read = scope.has_read_records
         if known is not None and known.holds_for(request):
-            if known.has_read_records or not has_read:
+            has_read = has_read or known.has_read_records
+            if known.has_read_records == has_read and known.has_read_key == scope.has_read_key:
                 return
         elif len(self._hints) >= HINTS_MAX:
             self._hints.clear()
-        self._hints[key_id, bucket.name] = Hint(key_id, request.access_key, bucket, has_read)
+        self._hints[key_id, bucket.name] = Hint(
+            key_id, request.access_key, bucket, has_read, scope.has_read_key
+        )
 
     def hint_for(self, request: Request, key_id: str) -> Hint | None:
         """Return a hint if prefetching would save a request a round trip."""
@@ -78,8 +86,9 @@ class Prefetcher:
         if hint is None or not request.key or hint.bucket.is_importing:
             return None
         name = request.operation.name
+        has_read = hint.has_read_records or hint.has_read_key
         if name in _MULTIPART or (
-            hint.has_read_records and (name in _READS or _adds_version(request, hint.bucket))
+            has_read and (name in _READS or _adds_version(request, hint.bucket))
         ):
             return hint if self._engine.has_replicas(hint.bucket) else None
         is_due = self._engine.needs_lookup(hint.bucket, with_account=request.method in _WRITES)

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from storage.auth.access_keys import stored_key_sealer
 from storage.importer.source import SourceError
+from storage.model.container import ContainerRecord
 from storage.model.object import LINEAGE, NULL_VERSION, TIMES
 from storage.model.reserved import ACCESS_KEYS, DIRECTORIES, SYSTEM_ACCOUNT
 from storage.model.sites import Subject, is_selected
@@ -68,7 +69,13 @@ class StoredKeys:
         container = await ensure_container(store, SYSTEM_ACCOUNT, subject.container)
         if new is None:
             await store.delete_object(container, subject.name)
-            return
+        else:
+            await self._put(container, subject, new)
+        if old is not None or subject.container == DIRECTORIES:  # an empty one is leased too
+            await store.lease_terms.run_out()
+
+    async def _put(self, container: ContainerRecord, subject: Subject, new: KeyObject) -> None:
+        store = self._site.store
         system, data = dict(new.system), b""
         if subject.container == DIRECTORIES:
             data = _convert(new.data, self._iam.seal)

@@ -24,10 +24,14 @@ class Leases(Generic[K, T]):
 
     Args:
         ask: returns the newest record that a majority knows; None is not cached.
+        begin: is called before each read, and returns whether its result may be leased.
     """
 
-    def __init__(self, ask: Callable[[K], Awaitable[T | None]]) -> None:
+    def __init__(
+        self, ask: Callable[[K], Awaitable[T | None]], begin: Callable[[], bool] | None = None
+    ) -> None:
         self._ask = ask
+        self._begin = begin
         self._held: dict[K, tuple[T, float]] = {}
         self._renewals: dict[K, tuple[trio.Event, float]] = {}
 
@@ -45,6 +49,8 @@ class Leases(Generic[K, T]):
 
     async def _renew(self, key: K) -> T | None:
         now, done = trio.current_time(), trio.Event()
+        if self._begin is not None and not self._begin():
+            return await self._ask(key)
         self._renewals[key] = (done, now + LEASE_S)
         try:
             record = await self._ask(key)

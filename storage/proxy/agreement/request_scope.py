@@ -28,16 +28,18 @@ class RequestScope:
     Attributes:
         arrived: by trio's clock.
         lease_time: when its leases must be valid; never before it arrived.
-        has_read_records: whether it needed a record that no lease covers, such as an access key.
+        has_read_records: whether it needed a record that no lease covers, such as an object's.
+        has_read_key: whether it had to read its access key, because no lease covered that.
         sight: the prefetched versions of the name that it will write, and that name's prefix.
     """
 
-    __slots__ = ("arrived", "has_read_records", "lease_time", "sight")
+    __slots__ = ("arrived", "has_read_key", "has_read_records", "lease_time", "sight")
 
     def __init__(self) -> None:
         self.arrived = trio.current_time()
         self.lease_time = self.arrived + RENEWAL_MARGIN_S if is_leader() else self.arrived
         self.has_read_records = False
+        self.has_read_key = False
         self.sight: tuple[Sight, bytes] | None = None
 
 
@@ -73,3 +75,10 @@ def note_record_read() -> None:
     scope = request_scope.get()
     if scope is not None:
         scope.has_read_records = True
+
+
+def note_key_read() -> None:
+    """Set `has_read_key` of the current request."""
+    scope = request_scope.get()
+    if scope is not None:
+        scope.has_read_key = True

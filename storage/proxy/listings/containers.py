@@ -10,6 +10,7 @@ import trio
 
 from storage.model.collections import Collections
 from storage.model.container import (
+    BUCKET_OWNER,
     MOVE,
     NAMING,
     NAMING_BY_ID,
@@ -41,7 +42,7 @@ from storage.placement.voters import of_hash
 from storage.proxy.agreement.ballots import OutvotedError
 from storage.proxy.agreement.container_registers import DELETION
 from storage.proxy.agreement.key_locks import KeyLocks
-from storage.proxy.agreement.leases import run_out
+from storage.proxy.agreement.lease_terms import LeaseTerms
 from storage.proxy.agreement.quorum import Verdict, majority
 from storage.proxy.engine import ContainerCondition
 from storage.proxy.listings.listings import Owner, exact_counters
@@ -57,7 +58,8 @@ CollectRefunds = Callable[[str, str], Awaitable[None]]
 class Containers:
     """The containers of a store."""
 
-    def __init__(self, records: Records) -> None:
+    def __init__(self, records: Records, lease_terms: LeaseTerms) -> None:
+        self._lease_terms = lease_terms
         self._clock = records.context.clock
         self._hasher = records.context.hasher
         self._placement = records.context.placement
@@ -110,10 +112,15 @@ class Containers:
             self._leases.grant(name_hash, record, read_at)
         return record
 
-    async def _let_leases_run_out(self, name_hash: bytes) -> None:
-        """Wait until no request uses the record that was replaced."""
-        if len(self._placement.container(name_hash)) > 1:
-            await run_out()
+    async def _let_leases_run_out(self, name_hash: bytes, before: ContainerRecord | None) -> None:
+        """Wait until no request uses the record that was replaced.
+
+        With one voter, only grants lease a record, and only that of a bucket. So the step that
+        makes a new container a bucket does not wait.
+        """
+        is_replicated = len(self._placement.container(name_hash)) > 1
+        if is_replicated or (before is not None and BUCKET_OWNER in before.metadata):
+            await self._lease_terms.run_out(is_replicated_container=is_replicated)
 
     async def counters(
         self, record: ContainerRecord, collect: CollectRefunds | None = None
@@ -200,7 +207,7 @@ class Containers:
                 return _described(held, values, now)
             drawn.add(now)
             if held is not None:  # a client that saw the deletion may be ahead of it
-                await self._let_leases_run_out(name_hash)
+                await self._let_leases_run_out(name_hash, held)
             generation = 1 if held is None else held.generation + 1
             record = ContainerRecord(
                 RECORD_VERSION,
@@ -223,7 +230,7 @@ class Containers:
             held = await self._registers.change(name_hash, change)
             if held is not None and held.alive and values:
                 await self._publish_versioning(held, values)
-                await self._let_leases_run_out(name_hash)
+                await self._let_leases_run_out(name_hash, held)
         return held is None or not held.alive or held.created in drawn
 
     async def update(
@@ -244,8 +251,9 @@ class Containers:
             return _described(held, values, now)
 
         async with self._key_locks.of(name_hash):
-            await self._publish_versioning(await self._registers.change(name_hash, change), values)
-            await self._let_leases_run_out(name_hash)
+            before = await self._registers.change(name_hash, change)
+            await self._publish_versioning(before, values)
+            await self._let_leases_run_out(name_hash, before)
 
     async def _publish_versioning(
         self, before: ContainerRecord | None, values: Mapping[str, str]
@@ -341,7 +349,7 @@ class Containers:
             if before is not None and not is_plain(before):
                 with suppress(UnavailableError):  # the sharder deletes the shards that miss this
                     await self._publish(before)
-            await self._let_leases_run_out(name_hash)
+            await self._let_leases_run_out(name_hash, before)
 
     async def _bar(self, shard: Location, ballot: Timestamp) -> Sequence[int]:
         """Make a majority of a shard refuse new rows until the root has a record after the ballot.

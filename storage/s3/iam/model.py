@@ -7,7 +7,7 @@ names that differ only in case count as equal (IAM user guide, "IAM identifiers"
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field, fields, replace
 from typing import NamedTuple, TypeAlias
 
 
@@ -197,6 +197,35 @@ class Directory:
             oidc_providers=dict(self.oidc_providers),
             instance_profiles=dict(self.instance_profiles),
         )
+
+    def only_adds_credentials_to(self, before: Directory) -> bool:
+        """Tell whether it has new users, roles or keys, and is otherwise like an earlier version.
+
+        Such a change leaves the rights of all earlier keys and sessions as they were.
+        """
+        old_keys = {key.id for _, key in before.held_keys()}
+
+        def old(keys: tuple[Key, ...]) -> tuple[Key, ...]:
+            return tuple(key for key in keys if key.id in old_keys)
+
+        reduced = replace(
+            self,
+            users={
+                name: user._replace(keys=old(user.keys))
+                for name, user in self.users.items()
+                if name in before.users or name in before.fixed_keys
+            },
+            roles={name: role for name, role in self.roles.items() if name in before.roles},
+            fixed_keys={
+                name: old(keys)
+                for name, keys in self.fixed_keys.items()
+                if name in before.fixed_keys
+            },
+        )
+        return reduced._content() == before._content() != self._content()
+
+    def _content(self) -> list[object]:
+        return [getattr(self, attribute.name) for attribute in fields(self)]
 
     def bearers(self) -> list[Bearer]:
         """Return all entities that can have policies."""

@@ -1,8 +1,9 @@
 """Finds the owner of an access key or session, and the owner's current rights.
 
 `AccessKeys` finds users of `users.toml` and their keys. This module adds IAM's users, and the
-sessions of both kinds of users. Every request checks whether the directory has changed. So changes
-take effect at once, in all processes.
+sessions of both kinds of users. Requests use a lease on the directory, so a change applies in all
+processes once it is acknowledged. A credential that the leased directory lacks may be new, and is
+looked for again in the current one.
 """
 
 from __future__ import annotations
@@ -82,17 +83,22 @@ class Principals:
             account = await self._directories.holder(access_key)
         if account is None or account in self.suspended:
             return None
-        snapshot = await self._directories.get(account)
-        key = snapshot.bearers.get(access_key)
+        snapshot = await self._directories.leased(account)
+        key = snapshot.bearers.get(access_key) or await self._load(snapshot, account, access_key)
         if key is None:
-            key = await self._with_limits(self._look_up(snapshot, account, access_key))
-            if key is not None and len(snapshot.bearers) < BEARERS_KNOWN_MAX:
-                snapshot.bearers[access_key] = key
+            snapshot = await self._directories.get(account)
+            key = await self._load(snapshot, account, access_key)
         if key is None and await self._directories.holder(access_key) not in (None, account):
             return await self.find(access_key)  # another account has reused a chosen id
         if key is None or key.session_policies is None:
             return key
         return key if key.identity.expires_s > wall_s(self._clock) else None
+
+    async def _load(self, snapshot: Snapshot, account: str, access_key: str) -> AccessKey | None:
+        key = await self._with_limits(self._look_up(snapshot, account, access_key))
+        if key is not None and len(snapshot.bearers) < BEARERS_KNOWN_MAX:
+            snapshot.bearers[access_key] = key
+        return key
 
     async def _with_limits(self, key: AccessKey | None) -> AccessKey | None:
         limits = None if key is None else await self._directories.limits(key.access_key)
@@ -134,7 +140,7 @@ class Principals:
             signer = await self.find(signer_id)
             if signer is None or tokens.fingerprint(signer.secret) != fingerprint:
                 return None
-        snapshot = await self._directories.get(session.account)
+        snapshot = await self._directories.leased(session.account)
         if parent_key(session):  # not cached: its rights do not depend on the directory
             parent = await self.other_keys.find(parent_key(session))
             if parent is None or parent.identity.user != session.name:
@@ -145,9 +151,11 @@ class Principals:
         known = snapshot.bearers.get(token)
         if known is not None:
             return known
-        found = self._of_session(
-            snapshot, tokens, session, access_key, self._bearer(snapshot, session)
-        )
+        bearer = self._bearer(snapshot, session)
+        if bearer is None:
+            snapshot = await self._directories.get(session.account)
+            bearer = self._bearer(snapshot, session)
+        found = self._of_session(snapshot, tokens, session, access_key, bearer)
         if found is not None and len(snapshot.bearers) < BEARERS_KNOWN_MAX:
             snapshot.bearers[token] = found
         return found

@@ -3,6 +3,8 @@
 A directory is one object, named after its storage account, in a container of the cluster's own. A
 change replaces it on the condition that it is still the one that was read; otherwise the change
 starts over. To check that a directory has not changed, only its record is read.
+Authentication leases directories, so a change waits until those leases have expired, unless it only
+adds credentials.
 
 For each access key there is another object, which names its account. It is created after the key
 was added to the directory, and before anybody learns the secret. It is deleted after the key was
@@ -27,7 +29,8 @@ from storage.model.errors import ObjectMissingError, PreconditionFailedError
 from storage.model.listing import Query
 from storage.model.reserved import DIRECTORIES, IAM_KEYS, SYSTEM_ACCOUNT
 from storage.model.timestamp import milliseconds
-from storage.proxy.agreement.request_scope import note_record_read
+from storage.proxy.agreement.leases import Leases
+from storage.proxy.agreement.request_scope import note_key_read, request_time
 from storage.proxy.engine import Attributes, BytesBody, Engine, if_unchanged
 from storage.proxy.system_containers import ensure_container
 from storage.s3.iam.directory_format import decode, encode, features_of
@@ -89,10 +92,15 @@ class DirectoryStore:
         self._known: OrderedDict[str, Snapshot] = OrderedDict()
         self._holders: OrderedDict[str, str] = OrderedDict()
         self._accounts: dict[str, str] = {}
+        self._leases = Leases(self.get, engine.lease_terms.begin)
+
+    async def leased(self, account: str) -> Snapshot:
+        """Return a directory that may lack the newest users, roles and keys, but nothing else."""
+        return await self._leases.record(account, request_time()) or await self.get(account)
 
     async def get(self, account: str) -> Snapshot:
         """Return an account's current directory. It may be empty."""
-        note_record_read()
+        note_key_read()
         container, record, _ = await self._engine.look_up(SYSTEM_ACCOUNT, DIRECTORIES, account)
         write_id = b"" if record is None else record.write_id
         known = self._known.get(account)
@@ -186,6 +194,8 @@ class DirectoryStore:
             except PreconditionFailedError:
                 continue
             self._remember(account, Snapshot(directory, record.write_id))
+            if not directory.only_adds_credentials_to(snapshot.directory):
+                await self._engine.lease_terms.run_out()
             return done
         raise IamError("ConcurrentModification", "Others are changing this account; try again.")
 
@@ -218,7 +228,8 @@ class DirectoryStore:
     ) -> None:
         """Record the account of a new access key or, with `overwrite`, replace a key's limits.
 
-        The account's directory must already contain the key.
+        The account's directory must already contain the key. New limits apply once the directory
+        has been written again, and its leases have run out.
         """
         if overwrite:
             await self._engine.check_writable(account)
@@ -272,6 +283,7 @@ class DirectoryStore:
             await self.remove_key(key.id)
         with suppress(ObjectMissingError):
             await self._engine.delete_object(container, account)
+        await self._engine.lease_terms.run_out()
 
     def _remember(self, account: str, snapshot: Snapshot) -> Snapshot:
         self._known[account] = snapshot
