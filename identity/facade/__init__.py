@@ -33,6 +33,7 @@ from identity.service.transaction import Transaction
 from identity.settings import IdentitySettings
 from identity.tokens.claim import Claim
 from storage.data_folder import StorageFolder
+from storage.proxy.agreement.lease_notice import LeaseNotice
 
 if TYPE_CHECKING:
     from storage.services.iam import Iam, IamRole
@@ -301,6 +302,7 @@ async def open_identity(
         users = FixedUsers(StorageFolder(data).users, world)
         identity = Identity(database, roster, secret, settings, world, directories, sagas, users)
         identity.sign_in_codes = SignInCodes(data, world)
+        identity.lease_notice = LeaseNotice(world, IdentityFolder(data).leases)
         await identity.publish()
         yield identity
     finally:

@@ -30,6 +30,11 @@ class IdentityFolder:
         return self.root / "identity" / "roster"
 
     @property
+    def leases(self) -> Path:
+        """Whether a worker's grants rest on the roster; see `LeaseNotice`."""
+        return self.roster / "leases"
+
+    @property
     def users(self) -> Path:
         """Where earlier versions kept the users and groups of the driver `kvs`."""
         return self.root / "identity" / "users"

@@ -1,7 +1,7 @@
 """Identity for storage workers: checks tokens and access keys only with the roster.
 
 It never asks the control process, so the data path works without it. The next request sees every
-change of the roster.
+change of the roster, unless it is served under a grant; see `RosterUsers.begin_lease`.
 """
 
 from __future__ import annotations
@@ -38,6 +38,7 @@ from storage.auth.authenticator import ACCOUNT_PREFIX, ANY_USE, Grant, Identity,
 from storage.auth.keys import AccessKey
 from storage.auth.static_users import NEVER_S
 from storage.auth.suspensions import ProjectState
+from storage.proxy.agreement.lease_notice import LeaseNotice
 
 SERVICE = "object-store"
 """Name of the store in access rules."""
@@ -102,6 +103,7 @@ class RosterUsers:
         settings, url = config[IdentitySettings], auth_url(config)
         self.challenges: tuple[str, ...] = (f'Keystone uri="{url}"',) if url else ()
         self._folder = IdentityFolder.of_node(data).roster
+        self._notice = LeaseNotice(world, IdentityFolder.of_node(data).leases)
         self._secret = secret
         self._sealer = Sealer(secret, SECRETS_CONTEXT, world.random)
         self._clock = world.clock
@@ -154,6 +156,14 @@ class RosterUsers:
             return None
         return known.key
 
+    def begin_lease(self) -> bool:
+        """Return whether answers from now on may be relied on for `LEASE_S`.
+
+        Identity then waits for so long before it acknowledges a change.
+        """
+        self._open_if_due()
+        return self._tokens is None or self._notice.announce()
+
     def revision(self) -> bytes:
         """Return a value that changes with the roster."""
         tokens = self._tokens or self._open()
@@ -178,9 +188,8 @@ class RosterUsers:
 
     def project_state(self, account: str) -> ProjectState | None:
         """Return the state of an account's project; None for an account of the store alone."""
-        if self._tokens is None and self._clock.monotonic_s() >= self._next_open_s:
-            self._next_open_s = self._clock.monotonic_s() + OPEN_INTERVAL_S
-            self._open()
+        if self._tokens is None:
+            self._open_if_due()
         if self._tokens is None:
             return None
         state, cached = self._tokens.roster.state(), self._projects.get(account)
@@ -202,6 +211,11 @@ class RosterUsers:
         """Return whether tokens from before the last rotation of the secret are still valid."""
         tokens = self._tokens or self._open()
         return tokens is not None and tokens.has_retired_keys(versions_of(self._secret))
+
+    def _open_if_due(self) -> None:
+        if self._tokens is None and self._clock.monotonic_s() >= self._next_open_s:
+            self._next_open_s = self._clock.monotonic_s() + OPEN_INTERVAL_S
+            self._open()
 
     def _open(self) -> Tokens | None:
         """Open the roster. It does not exist before the control process has run once."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import ParamSpec, TypeVar
 
 import trio
@@ -16,15 +16,21 @@ from atoll.world import World
 from identity.credentials.passwords import FOR_PEOPLE, Cost, hash_secret
 from identity.credentials.sign_in_codes import SignInCodes
 from identity.driver.loader import Directories
+from identity.roster.entries import EntryKind
 from identity.roster.file import RosterFile
 from identity.roster.tokens import Tokens
 from identity.service.login_throttle import LoginThrottle
 from identity.service.publisher import catch_up
 from identity.service.transactions import Transactions
 from identity.settings import IdentitySettings
+from storage.proxy.agreement.lease_notice import LeaseNotice
 
 HASHES_AT_ONCE_MAX = 2
 """Each hash takes one core and 16 MiB for a quarter of a second."""
+_NOT_FOR_GRANTS = (EntryKind.REVOCATION, EntryKind.TOKEN_KEYS, EntryKind.CATALOG, EntryKind.SHOWN)
+"""Access keys do not depend on these entries."""
+_CREDENTIALS = (EntryKind.KEY, EntryKind.USER, EntryKind.DELEGATION)
+"""A new entry of these kinds does not affect the rights of existing access keys."""
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -38,6 +44,7 @@ class Authenticator(Transactions):
         tokens: creates and reads tokens with the keys in the roster.
         sign_in_codes: the codes of sign-in links; None without a data folder.
         providers: the OpenID Connect providers that the administrator has configured.
+        lease_notice: tells whether the store's grants rest on the roster.
     """
 
     def __init__(
@@ -54,6 +61,7 @@ class Authenticator(Transactions):
         self.tokens = Tokens(roster)
         self.sign_in_codes: SignInCodes | None = None
         self.providers: Providers = {}
+        self.lease_notice: LeaseNotice | None = None
         self._guesses = LoginThrottle(settings.guesses_per_minute_max)
         self._hashing = trio.Semaphore(HASHES_AT_ONCE_MAX)
         self._publishing = trio.Lock()
@@ -69,6 +77,23 @@ class Authenticator(Transactions):
                 covers = self._requested
                 await self.read(catch_up, self.roster)
                 self._published = covers
+
+    async def publish_change(self, stale: Collection[str]) -> None:
+        """Update the roster, and wait until no grant rests on the entries that were replaced.
+
+        Args:
+            stale: the names of the entries that a committed transaction has changed.
+        """
+        rights = {name for name in stale if not name.startswith(_NOT_FOR_GRANTS)}
+        absent = rights - self._present(rights)
+        await self.publish()
+        created = {name for name in self._present(absent) if name.startswith(_CREDENTIALS)}
+        if self.lease_notice is not None and rights != created:
+            await self.lease_notice.run_out()
+
+    def _present(self, names: Collection[str]) -> set[str]:
+        with self.roster.view() as view:
+            return {name for name in names if view.get(name.encode()) is not None}
 
     async def catch_up(self) -> None:
         """Apply changes that other processes have made so far, if they share the database."""

@@ -6,7 +6,7 @@ back, and is run again once the answer is there.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
 import trio
@@ -73,7 +73,7 @@ class Transactions:
     async def write(
         self, function: Callable[Concatenate[Transaction, P], T], *args: P.args, **kwargs: P.kwargs
     ) -> T:
-        """Run a function and commit its changes; return its result after `publish` and `save`.
+        """Run a function and commit its changes; return its result once it is published and saved.
 
         On cancel: the changes may have been committed.
 
@@ -91,11 +91,11 @@ class Transactions:
         """Do `write` without `save`: the bookkeeping of a login must not need the store."""
         runner = _Runner(self)
         result = await runner.with_answers(lambda: runner.write(SYSTEM, function, *args, **kwargs))
-        if runner.is_roster_stale:
-            await self.publish()
+        if runner.stale:
+            await self.publish_change(runner.stale)
         return result
 
-    async def publish(self) -> None:
+    async def publish_change(self, stale: Collection[str]) -> None:
         """Hook that updates the roster. A command has none, and leaves that to the service."""
 
     async def ask(self, question: DirectoryQuery) -> Any:
@@ -119,7 +119,7 @@ class _Runner(TransactionRunner[Transaction]):
 
     def __init__(self, owner: Transactions) -> None:
         super().__init__(owner.database)
-        self.is_roster_stale = False
+        self.stale: Collection[str] = ()
         self._owner = owner
         self._answers: dict[DirectoryQuery, Any] = {}
 
@@ -136,7 +136,7 @@ class _Runner(TransactionRunner[Transaction]):
         )
 
     def committed(self, tx: Transaction) -> None:
-        self.is_roster_stale = bool(tx.stale)
+        self.stale = tx.stale
 
     async def with_answers(self, attempt: Callable[[], Awaitable[T]]) -> T:
         """Repeat a transaction with the result of each LDAP query that it needs."""

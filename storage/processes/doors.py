@@ -33,6 +33,7 @@ from storage.access_review.simulator import Simulator
 from storage.auth.access_keys import AccessKeys
 from storage.auth.chain import Authenticators, SeveralKeys
 from storage.auth.key_usage import KeyUsage
+from storage.auth.keys import AccessKey
 from storage.auth.static_users import StaticUsers, identity_of
 from storage.auth.suspensions import Suspensions
 from storage.auth.users_file import User
@@ -58,6 +59,8 @@ from storage.s3.app import S3App
 from storage.s3.configuration import Configurations
 from storage.s3.encryption.by_default import EncryptionByDefault
 from storage.s3.encryption.node_keys import node_keyring
+from storage.s3.grants.granter import Granter
+from storage.s3.grants.rules import GrantRules
 from storage.s3.iam.app import IamApp
 from storage.s3.iam.principals import Principals
 from storage.s3.iam.store import DirectoryStore
@@ -83,6 +86,7 @@ class Doors:
 
     Attributes:
         app: the application that answers new requests.
+        grants: gives grants by the same users and settings.
     """
 
     def __init__(
@@ -115,6 +119,13 @@ class Doors:
         ]
         self._rate_limits = _rate_limits(node.store, context, node.cluster.hash_salt)
         self.app, self._s3, self._first_user, self._tenants = self._open()
+        conditions = [
+            lambda: not node.clock.drift_ms,
+            node.store.lease_terms.begin,
+            *(source.begin_lease for source in self._others),
+        ]
+        self.grants = Granter(context.world, node.epochs, conditions, self._record_use)
+        self._reset_grants()
         context.reloads.append(self._read_again)
 
     async def _read_again(self) -> None:
@@ -122,7 +133,17 @@ class Doors:
         former = self._s3.services
         self.app, self._s3, self._first_user, self._tenants = self._open()
         former.superseded.set()
+        self._reset_grants()
         await trio.lowlevel.checkpoint()
+
+    def _reset_grants(self) -> None:
+        """End all grants. Rate limits and look-ups of hosts must see every request."""
+        is_allowed = self._rate_limits is None and isinstance(self.app, Front)
+        self.grants.reset(GrantRules(self._s3.services) if is_allowed else None)
+
+    def _record_use(self, key: AccessKey) -> None:
+        if self._usage is not None and key.issued_s is None:
+            self._usage.record(key.identity.account, key.access_key, "s3")
 
     async def tenant_of(self, scope: Scope) -> str:
         """Return the account whose share a request uses under overload."""

@@ -72,6 +72,7 @@ from storage.rpc.settings import RpcSettings
 from storage.rpc.tls import native_tls
 from storage.s3.access_logs.gatherer import Gatherer
 from storage.s3.access_logs.spool import Spool
+from storage.s3.grants.granter import Granter
 from storage.s3.settings import S3Settings
 from storage.services.opening import Accounts
 from storage.services.served import ServedRequests, account_of
@@ -106,7 +107,7 @@ async def main(context: RoleContext) -> None:
         access_logs = Gatherer(world, node.store, config[S3Settings].region, spool)
         served = ServedRequests(node.store, f"{node.identity.node_id}-{context.index}")
         admission = Admission(is_monitoring, identify=doors.tenant_of)
-        observer = _Observer(context, access_logs, served, node, usage, admission)
+        observer = _Observer(context, access_logs, served, node, usage, admission, doors.grants)
         context.status = observer.status
         context.status_pause = node.follower.shorten
         async with trio.open_nursery() as nursery:
@@ -228,7 +229,9 @@ class _Observer:
         node: Node,
         usage: KeyUsage | None,
         admission: Admission,
+        grants: Granter,
     ) -> None:
+        self._grants = grants
         self._usage = usage
         name, started_s = f"{node.identity.node_id}-{context.index}", wall_s(context.world.clock)
         self._traffic = Traffic(name, started_s, trio.current_time())
@@ -292,6 +295,8 @@ class _Observer:
             if operation is not None and operation.name in OPERATIONS:
                 name = operation.name
             key = request.access_key
+            if status < 400:
+                self._grants.offer(request, sent)
         elif "atoll" in scope:  # S3 Control and MinIO's admin API
             key = scope["atoll"].pop("key", None)
         if self._usage is not None and key is not None and key.issued_s is None:

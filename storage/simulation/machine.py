@@ -162,7 +162,7 @@ class Worker:
 
     async def _open_doors(self, context: RoleContext, node: Node, nursery: trio.Nursery) -> None:
         """Assemble both APIs as a real worker does, and start their background work."""
-        doors = Doors(context, node, user_sources=())  # identity's roster needs real files
+        self.doors = doors = Doors(context, node, user_sources=())  # the roster needs real files
         app = CountedDoors(doors, node.epochs, None)
         self._voices = node.store, SwiftDoor(app, node), S3Door(app, context.world.clock)
         nursery.start_soon(node.store.quotas.run)

@@ -33,6 +33,7 @@ from storage.simulation.pack_faults import PackFaults
 from storage.simulation.policy_moves import PolicyMoves
 from storage.simulation.quiet import Quiet
 from storage.simulation.reshards import Reshards
+from storage.simulation.revocations import Revocations
 from storage.simulation.seeded import current_scheduler, run_seeded
 from storage.simulation.sites.failover import Failover
 from storage.simulation.sites.imports import Imports
@@ -88,6 +89,7 @@ ACTIVITIES: tuple[type[Activity], ...] = (
     Buckets,
     AuditWatch,
     WrongRows,
+    Revocations,
 )
 """All that a run may have besides its plain clients, machine faults and device operators."""
 

@@ -172,16 +172,22 @@ class Gate:
         if policy is not None:
             policies.append(policy)
         record = await self._record(request, action, resource, policies)
-        facts = Facts(
-            self._question(request, caller, action, resource, record),
-            rights,
-            id_of(container.account),
-            policy,
-            _acl_of_writers(container) if resource.is_new else self._acl(container, action, record),
-            canonical_id(container.account),
-            parse_public_block(container.values.get(PUBLIC_BLOCK, "")),
+        question = self._question(request, caller, action, resource, record)
+        acl = (
+            _acl_of_writers(container) if resource.is_new else self._acl(container, action, record)
         )
-        return facts, record
+        return _facts_of(question, rights, container, policy, acl), record
+
+    def facts_without_object(
+        self,
+        question: Question,
+        key: AccessKey | None,
+        container: ContainerRecord,
+        policy: Policy | None,
+    ) -> Facts:
+        """Return the facts for a bucket, or for any of its objects that has no list of its own."""
+        acl = self._acl(container, question.action, None)
+        return _facts_of(question, rights_of(key), container, policy, acl)
 
     def _question(
         self,
@@ -240,6 +246,17 @@ class Gate:
         if found is not None and is_requested and found.container == container:
             return found.record
         return await self._engine.object(container, resource.key, resource.version)
+
+
+def _facts_of(
+    question: Question,
+    rights: Rights,
+    container: ContainerRecord,
+    policy: Policy | None,
+    acl: Acl | None,
+) -> Facts:
+    account, block = container.account, parse_public_block(container.values.get(PUBLIC_BLOCK, ""))
+    return Facts(question, rights, id_of(account), policy, acl, canonical_id(account), block)
 
 
 def ownership_of(container: ContainerRecord, settings: S3Settings) -> Ownership:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator, Sequence
+from enum import Enum, auto
 from functools import lru_cache
 from typing import NamedTuple, Protocol
 
@@ -16,6 +17,8 @@ from storage.s3.policy.accounts import by_name
 
 PATTERNS_KNOWN_MAX = 4096
 _STAR = "*"
+_ANY_CHARACTER = "."
+_ESCAPED = re.compile(r"\\(.)", re.DOTALL)
 _TOKEN = re.compile(r"\$\{([^{}]*)\}|[*?]")
 _VARIABLE = re.compile(r"\s*([^\s,']+)\s*(?:,\s*'([^']*)'\s*)?")
 
@@ -42,6 +45,15 @@ class Variable(NamedTuple):
 
     key: str
     default: str | None
+
+
+class Rest(Enum):
+    """What a pattern matches after its literal beginning."""
+
+    NOTHING = auto()
+    ANYTHING = auto()
+    SOMETHING = auto()
+    """It depends on the text, or on a variable."""
 
 
 class Glob(NamedTuple):
@@ -73,6 +85,24 @@ class Glob(NamedTuple):
         if self._fits(text, keys, str, ignore_case):
             return True
         return any(self.keys) and self._fits(text, keys, by_name, ignore_case)
+
+    def split(self, keys: Keys) -> tuple[str, Rest]:
+        """Return the text that every match begins with, and what may follow it.
+
+        The text ends before a variable that `keys` lacks, or whose value has several spellings.
+        """
+        head, tokens = "", [token for token in self.tokens if token]
+        for at, token in enumerate(tokens):
+            if isinstance(token, Variable):
+                value = _value_of(token._replace(default=None), keys)
+                if value is None or by_name(value) != value:
+                    return head, Rest.SOMETHING
+                head += value
+            elif token in (_STAR, _ANY_CHARACTER):
+                return head, Rest.ANYTHING if set(tokens[at:]) == {_STAR} else Rest.SOMETHING
+            else:
+                head += _ESCAPED.sub(r"\1", token)
+        return head, Rest.NOTHING
 
     def _fits(self, text: str, keys: Keys, spell: Callable[[str], str], ignore_case: bool) -> bool:
         resolved = []
@@ -112,7 +142,7 @@ def _tokens(text: str, has_variables: bool, has_wildcards: bool) -> Iterator[str
 
 
 def _wildcard(sign: str) -> str:
-    return _STAR if sign == "*" else "."
+    return _STAR if sign == "*" else _ANY_CHARACTER
 
 
 def _variable(inner: str) -> str | Variable:

@@ -1,7 +1,7 @@
 """Watches of buckets, with a keeper for each replica as in a cluster."""
 
 import json
-from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 import trio
@@ -103,7 +103,7 @@ async def test_a_watch_ends_with_its_key_or_link(s3, autojump_clock, cause):
             await trio.sleep(7)
             assert nursery.child_tasks
             if cause == "reload":
-                await Doors._read_again(SimpleNamespace(_s3=s3.app, _open=lambda: [None] * 4))
+                await Doors._read_again(Mock(_s3=s3.app, _open=lambda: [None] * 4))
             else:
                 advance(s3, 61)
 

@@ -7,7 +7,7 @@ operation and read the response, both by its own model.
 from __future__ import annotations
 
 from base64 import b64encode
-from collections.abc import AsyncIterator, Iterable, Mapping
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -42,6 +42,7 @@ from storage.s3.encryption.keyring import Keyring, MasterKey
 from storage.s3.iam.app import IamApp
 from storage.s3.iam.principals import Principals
 from storage.s3.iam.store import DirectoryStore
+from storage.s3.request import Request
 from storage.s3.settings import S3Settings
 from tests.storage.memory_store import MemoryStore, memory_store
 from tests.storage.s3 import typed_answers
@@ -242,6 +243,7 @@ class S3:
     clients: dict[str, Client] = field(default_factory=dict)
     connection: dict[str, Any] = field(default_factory=dict)
     """What scopes say of it besides the usual."""
+    on_response: Callable[[Request, Answer], None] = lambda _request, _answer: None
 
     @property
     def anonymous(self) -> Client:
@@ -272,7 +274,10 @@ class S3:
             "headers": [(name.encode(), value.encode()) for name, value in headers.items()],
             **self.connection,
         }
-        return await _run(self.app, scope, list(pieces), breaks)
+        answer = await _run(self.app, scope, list(pieces), breaks)
+        if "s3" in scope.get("atoll", ()):
+            self.on_response(scope["atoll"]["s3"], answer)
+        return answer
 
 
 async def _run(app: S3App, scope: dict[str, Any], pending: list[bytes], breaks: bool) -> Answer:
