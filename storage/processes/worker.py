@@ -295,7 +295,7 @@ class _Observer:
             if operation is not None and operation.name in OPERATIONS:
                 name = operation.name
             key = request.access_key
-            if status < 400:
+            if status < 400 and method in _READING:
                 self._grants.offer(request, sent)
         elif "atoll" in scope:  # S3 Control and MinIO's admin API
             key = scope["atoll"].pop("key", None)

@@ -22,8 +22,8 @@ class Grant:
     object's headers.
 
     Attributes:
-        credential: the access key and scope exactly as a Signature Version 4 names them, in a header
-            or in a presigned URL. It is empty for requests without any signature.
+        credential: the access key and scope exactly as a Signature Version 4 names them, in a
+            header or in a presigned URL. It is empty for requests without any signature.
         signing_key: the key that is derived from the secret for that scope.
         token: the session token that requests must carry. If it is empty, they must carry none.
         host: the value that the Host header must have.
