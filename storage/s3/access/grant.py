@@ -17,9 +17,9 @@ from storage.model.container import ContainerRecord
 class Grant:
     """Permission for GetObject and HeadObject. Grants are compared by identity.
 
-    It covers only objects that have no access control list, are not encrypted, and do not refer to
-    other objects by name, because those need further decisions. The caller may see all of such an
-    object's headers.
+    It covers only objects that exist, have no access control list, are not encrypted, and do
+    not refer to other objects by name, because all others need further decisions. The caller may
+    see all of such an object's headers.
 
     Attributes:
         credential: the access key and scope exactly as a Signature Version 4 names them, in a
@@ -33,7 +33,6 @@ class Grant:
         is_versioned: whether responses have the header x-amz-version-id.
         prefix: what the decoded names of the objects begin with.
         may_read_versions: whether it also covers requests with the parameter versionId.
-        may_see_missing: whether a missing object is answered with NoSuchKey.
         user: the caller's name in the access log; empty for anonymous callers.
         headers: what the bucket's configuration adds to every response, before Content-Length.
     """
@@ -48,7 +47,6 @@ class Grant:
     is_versioned: bool
     prefix: str
     may_read_versions: bool
-    may_see_missing: bool
     user: str
     headers: tuple[tuple[bytes, bytes], ...] = ()
 

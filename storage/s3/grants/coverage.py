@@ -74,7 +74,6 @@ class _Reach(NamedTuple):
     never: float = _NEVER
 
 
-_ALWAYS_MATCHES: Final = _Reach(always=0)
 _NEVER_MATCHES: Final = _Reach(never=0)
 
 
@@ -89,32 +88,11 @@ def allowed_prefix(facts: Facts, keys: ConstantKeys, start: int) -> int | None:
     Returns:
         None if no such prefix is found.
     """
-    return _prove(facts, keys, start, is_fixed=False)
-
-
-def is_always_allowed(facts: Facts, keys: ConstantKeys) -> bool:
-    """Tell whether a request for one resource is allowed whatever its other condition keys are."""
-    return _prove(facts, keys, 0, is_fixed=True) is not None
-
-
-def policies_of(facts: Facts) -> list[Policy]:
-    """Return all policies that take part in a decision."""
-    policies = [*(facts.rights.policies or ()), *(facts.rights.session or ())]
-    return policies if facts.policy is None else [*policies, facts.policy]
-
-
-def shared_length(one: str, other: str) -> int:
-    """Return how many leading characters two texts have in common."""
-    differing = (at for at, (a, b) in enumerate(zip(one, other, strict=False)) if a != b)
-    return next(differing, min(len(one), len(other)))
-
-
-def _prove(facts: Facts, keys: ConstantKeys, start: int, *, is_fixed: bool) -> int | None:
     question, least = facts.question, float(start)
     allowing: dict[int, float] = {}  # by the statement's identity
     for policy in policies_of(facts):
         for statement in policy.statements:
-            reach = _reach_of_statement(statement, question, keys, is_fixed=is_fixed)
+            reach = _reach_of_statement(statement, question, keys)
             if statement.denies:
                 least = max(least, reach.never)
             else:
@@ -127,6 +105,18 @@ def _prove(facts: Facts, keys: ConstantKeys, start: int, *, is_fixed: bool) -> i
         if is_allowed(_with_statements(facts, kept)):
             return int(length)
     return None
+
+
+def policies_of(facts: Facts) -> list[Policy]:
+    """Return all policies that take part in a decision."""
+    policies = [*(facts.rights.policies or ()), *(facts.rights.session or ())]
+    return policies if facts.policy is None else [*policies, facts.policy]
+
+
+def shared_length(one: str, other: str) -> int:
+    """Return how many leading characters two texts have in common."""
+    differing = (at for at, (a, b) in enumerate(zip(one, other, strict=False)) if a != b)
+    return next(differing, min(len(one), len(other)))
 
 
 def _with_statements(facts: Facts, kept: set[int]) -> Facts:
@@ -142,9 +132,7 @@ def _with_statements(facts: Facts, kept: set[int]) -> Facts:
     )
 
 
-def _reach_of_statement(
-    statement: Statement, question: Question, keys: ConstantKeys, *, is_fixed: bool
-) -> _Reach:
+def _reach_of_statement(statement: Statement, question: Question, keys: ConstantKeys) -> _Reach:
     principals, resources = statement.principals, statement.resources
     if principals is not None and principals.match(question.caller) is Match.NONE:
         return _NEVER_MATCHES
@@ -155,16 +143,14 @@ def _reach_of_statement(
     constant = [one for one in statement.conditions if all(map(keys.has, one.keys))]
     if not all(condition.holds(keys) for condition in constant):
         return _NEVER_MATCHES
-    globs = [_reach_of_glob(one, question.resource, keys, is_fixed) for one in resources.globs]
+    globs = [_reach_of_glob(one, question.resource, keys) for one in resources.globs]
     always, never = min(one.always for one in globs), max(one.never for one in globs)
     if resources.negated:
         always, never = never, always
     return _Reach(always if len(constant) == len(statement.conditions) else _NEVER, never)
 
 
-def _reach_of_glob(glob: Glob, arn: str, keys: ConstantKeys, is_fixed: bool) -> _Reach:
-    if is_fixed and all(map(keys.has, glob.keys)):
-        return _ALWAYS_MATCHES if glob.matches(arn, keys) else _NEVER_MATCHES
+def _reach_of_glob(glob: Glob, arn: str, keys: ConstantKeys) -> _Reach:
     head, rest = glob.split(keys)
     shared = shared_length(head, arn)
     if shared == len(head) and rest is Rest.ANYTHING:

@@ -26,7 +26,6 @@ from storage.s3.grants.coverage import (
     SECURE_TRANSPORT,
     ConstantKeys,
     allowed_prefix,
-    is_always_allowed,
     policies_of,
     shared_length,
 )
@@ -133,7 +132,6 @@ class GrantRules:
             return None
         versions = self._facts(basis, "s3:GetObjectVersion", resource, keys)
         length = start + len(prefix)
-        listing = self._facts(basis, "s3:ListBucket", resource._replace(key=""), keys)
         credential, signed = client.credential, (b"", b"")
         if credential is not None and key is not None:
             scoped = credential.access_key.encode() + b"/" + credential.scope
@@ -151,7 +149,6 @@ class GrantRules:
             is_versioned=is_versioned(container),
             prefix=prefix,
             may_read_versions=allowed_prefix(versions, keys, length) == length,
-            may_see_missing=is_always_allowed(listing, keys),
             user="" if key is None else key.identity.user,
             headers=(VARY,) if has_cors else (),
         )

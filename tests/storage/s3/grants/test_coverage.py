@@ -66,7 +66,7 @@ async def grant_for(s3, client, name, is_tls=False):
 
 async def check_grant(s3, rng, client, grant):
     """Send requests that the grant covers, in all circumstances that policies may look at."""
-    for name in [one for one in (*NAMES, grant.prefix + "missing") if one.startswith(grant.prefix)]:
+    for name in [one for one in NAMES if one.startswith(grant.prefix)]:
         s3.connection = {
             "scheme": "https" if grant.needs_tls else rng.choice(["http", "https"]),
             "client": (rng.choice(["127.0.0.1", "192.0.2.1"]), 40000),
@@ -74,10 +74,7 @@ async def check_grant(s3, rng, client, grant):
         headers = rng.choice([{}, {"user-agent": "ann"}, {"user-agent": "a", "referer": "b"}])
         query = rng.choice(["", "versionId=null"]) if grant.may_read_versions else ""
         answer = await client.request("HEAD", f"/bucket/{quote(name)}", query, headers)
-        if name in NAMES:
-            assert answer.status == 200, (name, query, headers, s3.connection)
-        elif grant.may_see_missing:
-            assert answer.status == 404, (name, query, headers, s3.connection)
+        assert answer.status == 200, (name, query, headers, s3.connection)
 
 
 async def random_clients(s3, rng):
@@ -137,20 +134,20 @@ INSECURE = deny("/*", Condition=CONDITIONS[0])
 @pytest.mark.parametrize(
     ("statements", "name", "expected"),
     [
-        ([{**allow("", "s3:*"), "Resource": "*"}], "a/x", ("", True, True)),
-        ([allow("/*"), allow("", "s3:ListBucket")], "a/x", ("", False, True)),
-        ([allow("/a/*"), allow("/*", Condition=CONDITIONS[2])], "a/x", ("a/", False, False)),
-        ([allow("/${aws:username}/*", "s3:Get*")], "ann/x", ("ann/", True, False)),
-        ([allow("/*"), deny("/a/secret/*")], "a/x", ("a/x", False, False)),
-        ([allow("/*"), deny("/secret/*")], "a/x", ("a", False, False)),
+        ([{**allow("", "s3:*"), "Resource": "*"}], "a/x", ("", True)),
+        ([allow("/*")], "a/x", ("", False)),
+        ([allow("/a/*"), allow("/*", Condition=CONDITIONS[2])], "a/x", ("a/", False)),
+        ([allow("/${aws:username}/*", "s3:Get*")], "ann/x", ("ann/", True)),
+        ([allow("/*"), deny("/a/secret/*")], "a/x", ("a/x", False)),
+        ([allow("/*"), deny("/secret/*")], "a/x", ("a", False)),
         ([allow("/*"), deny("/*.key")], "a/x", None),
         ([allow("/a/x")], "a/x", None),
-        ([allow("/*"), INSECURE], "a/x", ("", False, False)),
+        ([allow("/*"), INSECURE], "a/x", ("", False)),
     ],
 )
 async def test_ordinary_policies_get_the_widest_grant(s3, tester, statements, name, expected):
     await tester.call("CreateBucket", Bucket="bucket")
     ann = await make_user(iam_of(tester), "ann", document(*statements))
     grant = await grant_for(s3, ann, name, is_tls=True)
-    assert (grant and (grant.prefix, grant.may_read_versions, grant.may_see_missing)) == expected
+    assert (grant and (grant.prefix, grant.may_read_versions)) == expected
     assert not grant or grant.needs_tls == (INSECURE in statements)

@@ -329,7 +329,7 @@ async def test_a_grant_describes_its_bucket(autojump_clock, worker, owner):
     await owner.call("PutBucketLifecycleConfiguration", **BUCKET, **rules)
     grant = (await worker.read_often(owner))[-1]
     assert (grant.prefix, grant.headers, grant.user) == ("a/x", (VARY,), "test:tester")
-    assert (grant.is_versioned, grant.may_read_versions, grant.may_see_missing) == (True,) * 3
+    assert (grant.is_versioned, grant.may_read_versions) == (True, True)
     assert (grant.is_virtual_host, grant.needs_tls) == (False, False)
 
 
