@@ -40,14 +40,16 @@ class Ballot:
         timestamp: the timestamp of the record that is written under it.
         voters: the devices that gave their promise.
         is_spent: whether something was written.
+        copies: by payload id, the voters that were seen to have the payload after their promise.
     """
 
-    __slots__ = ("is_spent", "timestamp", "voters")
+    __slots__ = ("copies", "is_spent", "timestamp", "voters")
 
     def __init__(self, timestamp: Timestamp, voters: Sequence[int]) -> None:
         self.timestamp = timestamp
         self.voters = voters
         self.is_spent = False
+        self.copies: dict[bytes, set[int]] = {}
 
 
 class Ballots:

@@ -139,10 +139,8 @@ class Repairs:
         needed = majority(len(voters))
         if len(holders) >= needed:
             return await self.repair(debt.prefix, holders[0], also=debt.devices)
-        successors = sum(_is_past(records, debt, holders) for records in found.values())
         may_return = len(found) < len(voters) and self._may_return(debt, found, needed)
-        is_past = successors >= needed and not may_resend and not may_return
-        if is_past:
+        if _is_replaced(debt, found, holders, len(voters)) and not may_resend and not may_return:
             await self._drop_replaced(debt, found)
             return Finding.DROPPED
         if holders or len(found) < len(voters):
@@ -220,8 +218,8 @@ class Repairs:
         except UnavailableError:
             return False
         holders = [record, *_records_of_write(found, record.payload_id)]
-        successors = sum(_is_past(records, debt, holders) for records in found.values())
-        return successors >= majority(len(voters))
+        successors = [_successors(records, debt, holders) for records in found.values()]
+        return sum(map(bool, successors)) >= majority(len(voters))
 
     def _may_return(
         self, debt: FragmentDebt, found: Mapping[int, Sequence[ObjectRecord]], needed: int
@@ -436,10 +434,28 @@ def _records_of_write(
     ]
 
 
-def _is_past(
-    records: Iterable[ObjectRecord], debt: FragmentDebt, holders: Sequence[ObjectRecord]
+def _is_replaced(
+    debt: FragmentDebt,
+    found: Mapping[int, Sequence[ObjectRecord]],
+    holders: Sequence[ObjectRecord],
+    voter_count: int,
 ) -> bool:
-    """Tell whether a voter holds what came after a write.
+    """Return whether a write was replaced for good.
+
+    While any voter may still hold its record, a majority must have one and the same successor.
+    Different ones may be failed writes, which a change of that record's metadata can supersede.
+    """
+    successors = [_successors(records, debt, holders) for records in found.values()]
+    if len(found) == voter_count and not holders:
+        return sum(map(bool, successors)) >= majority(voter_count)
+    copies = Counter(changed for timestamps in successors for changed in timestamps)
+    return max(copies.values(), default=0) >= majority(voter_count)
+
+
+def _successors(
+    records: Iterable[ObjectRecord], debt: FragmentDebt, holders: Sequence[ObjectRecord]
+) -> set[bytes]:
+    """Return the timestamps of a voter's records that came after a write.
 
     That is its deletion, a newer null version, or its transition to another storage policy.
 
@@ -447,14 +463,15 @@ def _is_past(
         holders: the write's own records. If it was sent again, they are newer than the debt.
     """
     if not debt.created:
-        return False
-    return any(
-        (record.is_null and debt.is_null and record.created > debt.created)
-        or (record.payload_id == debt.write_id and not record.is_visible)
-        or (record.created == debt.created and TIER in record.system)
+        return set()
+    return {
+        record.changed
         for record in records
         if all(outranks(record, holder) for holder in holders)
-    )
+        if (record.is_null and debt.is_null and record.created > debt.created)
+        or (record.payload_id == debt.write_id and not record.is_visible)
+        or (record.created == debt.created and TIER in record.system)
+    }
 
 
 def _whole(fragments: Iterable[Fragment]) -> list[int]:

@@ -10,6 +10,7 @@ from atoll.invariant import invariant
 from storage.model.container import ContainerRecord
 from storage.model.errors import (
     ObjectMissingError,
+    UnavailableError,
     VersionMissingError,
 )
 from storage.model.lineage import lineage_after
@@ -23,7 +24,7 @@ from storage.model.object import (
     ObjectRecord,
     dated,
 )
-from storage.model.reserved import is_reserved
+from storage.model.reserved import is_reserved, is_uploads
 from storage.model.row import STORAGE_CLASS
 from storage.model.timestamp import ZERO, Timestamp
 from storage.proxy.agreement.ballots import Ballot
@@ -46,6 +47,7 @@ class Amendments:
     def __init__(self, records: Records) -> None:
         self._clock = records.context.clock
         self._key_locks = records.key_locks
+        self._copies = records.copies
         self._registers = records.registers
         self._writes = records.writes
         self._agreement = records.agreement
@@ -174,6 +176,12 @@ class Amendments:
             system[LINEAGE] = lineage_after(held, timestamp)
         record = record._replace(system=system)
         where = target.name
+        if (
+            ballot is not None
+            and not is_uploads(held.container)  # they have no payload, and `prepare` counts none
+            and not await self._copies.ensure_majority(where, held, ballot)
+        ):
+            raise UnavailableError(f"{held.name}: too few replicas have its payload")
         ask = AmendObject(
             where.policy,
             where.hash,

@@ -29,13 +29,11 @@ from storage.model.timestamp import ZERO, Timestamp
 from storage.model.versions import Sight
 from storage.proxy.agreement.ballots import Ballot, Ballots, OutvotedError
 from storage.proxy.agreement.context import EngineContext
-from storage.proxy.agreement.name import Name
 from storage.proxy.agreement.quorum import Verdict, majority
+from storage.proxy.registers.copies import Copies
 from storage.proxy.registers.registers import Registers
 from storage.proxy.registers.writes import LostRaceError, Target, UnsettledError, Writes
-from storage.replica import reads
 
-_WHOLE = (Where.INLINE, Where.FILE)
 _UNSETTLED = Branch("object: a round told what became of a write that some may have taken")
 _COUNTED = Branch("object: a write counted, though its answers did not say so")
 _FENCED = Branch("object: a write that came to nothing was kept from coming back")
@@ -143,11 +141,17 @@ class Agreement:
     """Finds out what became of writes that no majority confirmed."""
 
     def __init__(
-        self, context: EngineContext, registers: Registers, writes: Writes, ballots: Ballots
+        self,
+        context: EngineContext,
+        registers: Registers,
+        writes: Writes,
+        ballots: Ballots,
+        copies: Copies,
     ) -> None:
         self._clock = context.clock
         self._registers = registers
         self._writes = writes
+        self._copies = copies
         self._voters = context.voters
         self.ballots = ballots
         self.attempts_max = context.settings.attempts_max
@@ -250,7 +254,7 @@ class Agreement:
     ) -> bool:
         """Store the present state over a lost write; return whether a majority has it."""
         name, held, timestamp = target.name, sight.version, ballot.timestamp
-        if held is not None and not await self._has_enough_copies(name, held, ballot):
+        if held is not None and not await self._copies.ensure_majority(name, held, ballot):
             return False
         truth = _never(lost, timestamp) if held is None else _again(held, timestamp)
         ask = PutObject(name.policy, name.hash, truth, authority=Authority.PEER, ballot=timestamp)
@@ -260,22 +264,6 @@ class Agreement:
             return False
         await self._writes.list(target, [target.rows.current(sight.standing.head, timestamp)])
         return True
-
-    async def _has_enough_copies(self, name: Name, record: ObjectRecord, ballot: Ballot) -> bool:
-        """Return whether a majority has a record's payload, if that is replicated.
-
-        A device that took the lost write has dropped the payload, and gets only the record back.
-        Without this check, a few lost writes could destroy all copies before one is repaired.
-        """
-        if record.location.where not in (Where.INLINE, Where.FILE, Where.DAMAGED):
-            return True
-        copies = await self._voters.read_each(
-            lambda replica: replica.read(reads.VERSION, name.prefix, record.version_id),
-            ballot.voters,
-        )
-        whole = [copy for copy in copies.values() if copy and copy.location.where in _WHOLE]
-        count = sum(copy.payload_id == record.payload_id for copy in whole)
-        return count >= majority(len(name.voters))
 
 
 def _changed(sight: Sight) -> Timestamp:
@@ -305,7 +293,7 @@ def _is_overtaken(record: ObjectRecord, sight: Sight) -> bool:
 def _again(held: ObjectRecord, ballot: Timestamp) -> ObjectRecord:
     """Return the present record with a newer timestamp; replicas keep their present payload."""
     record = reissued(held, ballot)
-    if held.location.where in _WHOLE:
+    if held.location.where in (Where.INLINE, Where.FILE):
         return record._replace(location=Location(Where.DAMAGED, held.location.seal))
     return record
 

@@ -140,6 +140,24 @@ class ReadRepair:
         votes.unsent |= found.keys() - asks.keys()
         return record, votes
 
+    async def restore_payload(
+        self, name: Name, record: ObjectRecord, found: Found, targets: Sequence[int], ballot: Ballot
+    ) -> int:
+        """Copy a payload to voters that hold only its record; return how many have stored it.
+
+        Raises:
+            UnavailableError: the record was replaced meanwhile.
+        """
+        record = richest(found, record)
+        request = await self.copy(name, record, found, Authority.PEER)
+        request = request._replace(ballot=ballot.timestamp)
+        requests = dict.fromkeys(targets, request)
+        if request.record.location.where == Where.DAMAGED:
+            requests = await self._with_payloads(request, record, found, targets)
+        groups: dict[int, list[Mutation]] = {number: [put] for number, put in requests.items()}
+        votes = await self._voters.write(groups, Tally(groups, len(groups)))
+        return len(votes.accepted_by())
+
     async def _list_first(
         self, asks: Mapping[int, PutObject], listing: Listing, note: OweRow
     ) -> Votes:

@@ -10,6 +10,7 @@ from storage.proxy.agreement.container_registers import ContainerRegisters
 from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.key_locks import KeyLocks
 from storage.proxy.registers.agreement import Agreement
+from storage.proxy.registers.copies import Copies
 from storage.proxy.registers.reachable import Reachable
 from storage.proxy.registers.read_repair import ReadRepair
 from storage.proxy.registers.recorder import Recorder
@@ -30,6 +31,7 @@ class Records:
         ballots: begins rounds of agreement.
         containers: reads and changes the records of containers.
         router: finds the shards of containers.
+        copies: keeps a payload on a majority while its record is stored again.
         registers: reads the records of a name from a majority.
         writes: sends a record with its rows, once.
         agreement: finds out what became of a write that no majority confirmed.
@@ -42,6 +44,7 @@ class Records:
     ballots: Ballots
     containers: ContainerRegisters
     router: Router
+    copies: Copies
     registers: Registers
     writes: Writes
     agreement: Agreement
@@ -56,9 +59,10 @@ def assemble(context: EngineContext, uses_packs: Callable[[], bool] = bool) -> R
     router = Router(context, containers)
     rows = Rows(context, router)
     repair = ReadRepair(context, rows, containers, router, uses_packs)
+    copies = Copies(context.voters, repair)
     registers = Registers(context, rows, ballots, repair)
     writes = Writes(context, containers, router)
-    agreement = Agreement(context, registers, writes, ballots)
+    agreement = Agreement(context, registers, writes, ballots, copies)
     recorder = Recorder(context, registers, writes, agreement, key_locks)
     return Records(
         context,
@@ -67,6 +71,7 @@ def assemble(context: EngineContext, uses_packs: Callable[[], bool] = bool) -> R
         ballots,
         containers,
         router,
+        copies,
         registers,
         writes,
         agreement,

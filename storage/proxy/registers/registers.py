@@ -38,6 +38,7 @@ from storage.proxy.agreement.batching import Batching
 from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.name import Name
 from storage.proxy.agreement.quorum import majority
+from storage.proxy.registers.copies import count_copies, may_withdraw
 from storage.proxy.registers.forwarding import obey
 from storage.proxy.registers.read_repair import (
     Found,
@@ -243,6 +244,8 @@ class Registers:
             needed=majority(len(name.voters)),
             skips_slow=True,
         )
+        if ballot is not None:
+            count_copies(ballot, found)
         if _see_alike(list(found.values())):
             sight = next(iter(found.values()))
             _see_here(sight.standing.head)
@@ -396,9 +399,10 @@ class Registers:
                 full = len(votes.refused_by(Status.FULL))
                 if full and ballot is None and (full < needed or len(found) < len(name.voters)):
                     raise OutvotedError("full devices accept the record only in a round")
-                barred = votes.refused_by(Status.LOCKED), votes.refused_by(Status.AHEAD)
+                is_locked = len(votes.refused_by(Status.LOCKED)) >= needed
+                is_ahead = len(votes.refused_by(Status.AHEAD)) >= needed
                 taken_by = votes.taken_by(found)
-                if max(map(len, barred)) >= needed:
+                if is_locked or (is_ahead and may_withdraw(best, found, len(name.voters))):
                     taken = {**holders, **dict.fromkeys(taken_by, record)}
                     await self._read_repair.take_back(looked, taken, ballot)
                 elif _may_have_counted(found, best, needed):

@@ -40,6 +40,7 @@ from storage.proxy.agreement.container_registers import ContainerRegisters
 from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.name import Name
 from storage.proxy.agreement.quorum import Tally, Verdict, blocking, majority
+from storage.proxy.registers.copies import may_withdraw, read_versions
 from storage.proxy.registers.late_rows import LateRows
 from storage.proxy.registers.owed_rows import OwedRows
 from storage.proxy.registers.routing import Route, Router, is_rerouted
@@ -324,7 +325,7 @@ class Writes:
             return OutcomeUnknownError("deleted meanwhile, where most could tell")
         if len(votes.refused_by(Status.AHEAD)) >= blocking(len(target.name.voters)):
             _AHEAD.reached()
-            await self._withdraw(sent_to, record, rows, votes.accepted_by())
+            await self._withdraw_if_safe(sent_to, record, rows, votes.accepted_by())
             return OutcomeUnknownError("this node's clock is ahead of the others'")
         await self._release(votes, target)
         if not is_nowhere:
@@ -396,6 +397,15 @@ class Writes:
             await self._router.write(route, rows, first)
         except StoreError as error:
             raise OutcomeUnknownError("too few devices confirmed the listing") from error
+
+    async def _withdraw_if_safe(
+        self, target: Target, record: ObjectRecord, rows: Sequence[PutRow], numbers: Sequence[int]
+    ) -> None:
+        """Take back a record unless too few copies of the one that it replaced are left."""
+        name = target.name
+        found = await read_versions(self._voters, name, record, name.voters)
+        if may_withdraw(record, found, len(name.voters)):
+            await self._withdraw(target, record, rows, numbers)
 
     async def _withdraw(
         self,

@@ -1,0 +1,94 @@
+"""Keeps failed writes from destroying the copies of a payload, one after another.
+
+A device drops a payload as soon as it stores a write that replaces it. If that write fails, the
+device gets the old record back at once, but the payload only with the next repair. So a failed
+write may be superseded by a record without payload, or withdrawn, only while a majority has the
+payload. Otherwise it stays, and readers finish it.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+
+from atoll.branch import Branch
+from storage.model.errors import UnavailableError
+from storage.model.object import ObjectRecord, Where
+from storage.model.versions import Sight
+from storage.proxy.agreement.ballots import Ballot
+from storage.proxy.agreement.name import Name
+from storage.proxy.agreement.quorum import blocking, majority
+from storage.proxy.agreement.voters import Voters
+from storage.proxy.registers.read_repair import Found, ReadRepair
+from storage.replica import reads
+
+_TOO_FEW = Branch("object: a round found a payload on too few of its voters")
+
+
+class Copies:
+    """Counts and restores the copies of payloads during rounds of agreement."""
+
+    def __init__(self, voters: Voters, read_repair: ReadRepair) -> None:
+        self._voters = voters
+        self._read_repair = read_repair
+
+    async def ensure_majority(self, name: Name, record: ObjectRecord, ballot: Ballot) -> bool:
+        """Prepare to store a record again without its payload; return whether that is safe.
+
+        Only voters that gave their promise count, because they accept no older overwrite any more.
+        If too few of them have the payload, it is copied to the others. On cancel: copies remain.
+
+        Args:
+            record: as a majority holds it in this round.
+        """
+        needed = majority(len(name.voters))
+        if len(ballot.copies.get(record.payload_id, ())) >= needed:
+            return True
+        found = await read_versions(self._voters, name, record, ballot.voters)
+        holders = {
+            number: copy
+            for number, copy in found.items()
+            if copy and (copy.payload_id, copy.state) == (record.payload_id, record.state)
+        }
+        lacking = [number for number, copy in holders.items() if not _is_intact(copy)]
+        count = len(holders) - len(lacking)
+        # If all voters hold the record, there is no failed write, and even a lost object is safe.
+        if count >= needed or len(holders) == len(name.voters):
+            return True
+        _TOO_FEW.reached()
+        with suppress(UnavailableError):  # the source was overwritten meanwhile
+            count += await self._read_repair.restore_payload(name, record, holders, lacking, ballot)
+        return count >= needed
+
+
+def count_copies(ballot: Ballot, sights: Mapping[int, Sight]) -> None:
+    """Remember which voters of a round have which payloads; this usually saves another read."""
+    for number, sight in sights.items():
+        for record in (sight.standing.head, sight.version):
+            if record is not None and record.is_data and _is_intact(record):
+                ballot.copies.setdefault(record.payload_id, set()).add(number)
+
+
+async def read_versions(
+    voters: Voters, name: Name, record: ObjectRecord, numbers: Collection[int]
+) -> Found:
+    """Return what the devices that answer hold of a record's version."""
+    return await voters.read_each(
+        lambda replica: replica.read(reads.VERSION, name.prefix, record.version_id), numbers
+    )
+
+
+def may_withdraw(record: ObjectRecord, found: Found, voter_count: int) -> bool:
+    """Return whether a failed write may be withdrawn: every majority has an intact other state."""
+    states = Counter(
+        copy and (copy.payload_id, copy.state)
+        for copy in found.values()
+        if _is_intact(copy) and (copy is None or copy.changed != record.changed)
+    )
+    return max(states.values(), default=0) >= blocking(voter_count)
+
+
+def _is_intact(record: ObjectRecord | None) -> bool:
+    """Return false if a device holds a record without its payload."""
+    return record is None or record.location.where != Where.DAMAGED
