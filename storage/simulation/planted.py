@@ -65,6 +65,7 @@ from storage.simulation.faults import (
     SITES_APART,
     TORN_APPEND,
 )
+from storage.simulation.overwrite_bugs import FAILED_OVERWRITES, UNCOUNTED_COPIES
 from storage.simulation.patches import Patch, PlantedError, Real
 from storage.simulation.scenarios import (
     ALONE,
@@ -425,6 +426,11 @@ BUGS = {
         "the reaper empties an account that has been created again",
         HASTY_REAPER,
         (ALONE, with_workloads(RecreatedAccounts), suffering(DELETION_STALLS)),
+    ),
+    "uncounted-copies": Bug(
+        "a change of metadata supersedes a failed overwrite although no majority has the payload",
+        UNCOUNTED_COPIES,
+        FAILED_OVERWRITES,
     ),
     "stale-writer": Bug(
         "a shard takes rows from a writer with an outdated map",

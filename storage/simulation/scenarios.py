@@ -94,6 +94,7 @@ CHURN = _workload(
 BURSTS = _workload(("put",), "abcow", (3000, 20_000), pause_s_max=0.01, period_s=4.0)
 """Pauses let a node restart; otherwise, clients would use up their operations while it is down."""
 OVERWRITES = _workload(("put", "get"), "ab")
+AMENDMENTS = _workload(("amend", *["get"] * 19), "a", (20_000,), pause_s_max=0.01)
 CODED_WRITES = _workload(("put", "get"), "abcow", (20_000,))
 RACES = _workload(("create", "create", "delete"), "a", (0,), pause_s_max=0.01, period_s=1.0)
 LISTED_RACES = _workload(("create", "create", "delete", "list"), "a", pause_s_max=0.1)
