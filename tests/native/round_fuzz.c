@@ -5,6 +5,7 @@
 
 #include "system/clock.h"
 #include "volume/round.h"
+#include "volume/turn.h"
 
 enum { FRONTS = 9, FOR_EVER_US = 2000000000 };
 

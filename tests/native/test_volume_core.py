@@ -32,7 +32,7 @@ FLAGS = ("-std=gnu11", "-O1", "-g", "-fsanitize=address,undefined", "-fno-saniti
 LINKED = [f"-l{name}" for name in LIBRARIES]
 VOLUME_SOURCES = [
     path
-    for folder in ("kernels", "connection", "volume_log", "block", "volume")
+    for folder in ("system", "kernels", "connection", "volume_log", "block", "volume")
     for path in sorted(SOURCES.glob(f"{folder}/*.c"))
     # Volumes use neither, and their vector code takes long to compile with sanitizers.
     if not path.name.startswith(("rs", "md5"))

@@ -12,7 +12,8 @@ pytestmark = [pytest.mark.long, pytest.mark.process]
 
 @pytest.mark.parametrize("sanitizer", ["address,undefined", "thread"])
 def test_random_rounds(tmp_path, sanitizer):
-    sources = [Path(__file__).with_name("round_fuzz.c"), SOURCES / "volume/round.c"]
+    tested = SOURCES / "volume/round.c", SOURCES / "volume/turn.c"
+    sources = [Path(__file__).with_name("round_fuzz.c"), *tested]
     flags = ["-g", f"-fsanitize={sanitizer}", f"-I{SOURCES}", "-o", tmp_path / "fuzz"]
     subprocess.run(["gcc", *flags, *sources], check=True)
     done = subprocess.run([tmp_path / "fuzz"], capture_output=True, text=True, timeout=120)

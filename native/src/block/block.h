@@ -154,7 +154,7 @@ void block_table_remove(struct block_table *table, struct block_location *locati
 struct block_extent block_table_find(const struct block_table *table, const uint64_t *places,
                                      size_t count, size_t at);
 
-/* block/read.c */
+/* block/queue.c */
 
 /* What the caller wants to remember of a read. */
 struct block_tag {
@@ -193,6 +193,14 @@ struct block_read *block_queue_take(struct block_queue *queue);
 int64_t block_read_age_us(const struct block_read *read);
 void block_read_free(struct block_read *read);
 
+/* Records that some bytes of a read's data could not be read. */
+void block_read_fail(struct block_read *read, uint8_t *data, size_t length);
+
+/* Records that one request of a read has its response, or has failed. */
+void block_read_settle(struct block_read *read);
+
+/* block/read.c */
+
 /* Reads blocks, unverified. Returns 0 unless this node's page cache has all of them. */
 int block_read_cached(const struct block_table *table, const uint64_t *places, size_t count,
                       uint8_t *data);
@@ -203,11 +211,5 @@ int block_read_cached(const struct block_table *table, const uint64_t *places, s
  */
 int block_read_start(struct block_queue *queue, const struct block_table *table,
                      struct block_tag tag, const uint64_t *places, size_t count);
-
-/* Records that some bytes of a read's data could not be read. */
-void block_read_fail(struct block_read *read, uint8_t *data, size_t length);
-
-/* Records that one request of a read has its response, or has failed. */
-void block_read_settle(struct block_read *read);
 
 #endif

@@ -1,17 +1,10 @@
 /* A bounded cache of open files. Reopening one costs a few microseconds, so any may be evicted. */
 #define _GNU_SOURCE
-#include <errno.h>
-#include <fcntl.h>
-#include <sys/syscall.h>
 #include <sys/uio.h>
 #include <unistd.h>
 
 #include "block/block.h"
-
-enum {
-    OPEN_FLAGS = O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK,
-    CACHED_LOOKUP = 0x20 /* RESOLVE_CACHED, which headers before Linux 5.12 lack */
-};
+#include "system/page_cache.h"
 
 uint64_t block_path_key(const char *path)
 {
@@ -19,18 +12,6 @@ uint64_t block_path_key(const char *path)
     for (; *path; path++)
         hash = (hash ^ (uint8_t)*path) * 0x100000001b3u;
     return (hash ^ hash >> 32) | (uint64_t)1 << 63;
-}
-
-/* Fails if the lookup needs the disk. An older kernel waits for the disk instead. */
-static int open_nowait(const char *path)
-{
-#ifdef SYS_openat2
-    uint64_t how[] = {OPEN_FLAGS, 0, CACHED_LOOKUP};
-    int descriptor = (int)syscall(SYS_openat2, AT_FDCWD, path, how, sizeof how);
-    if (descriptor >= 0 || (errno != ENOSYS && errno != EINVAL && errno != EPERM))
-        return descriptor;
-#endif
-    return open(path, OPEN_FLAGS);
 }
 
 static void evict(struct block_descriptor *slot)
@@ -46,7 +27,7 @@ int block_open(struct block_descriptor *cache, size_t size, uint64_t key, const 
     struct block_descriptor *slot = &cache[key % size];
     if (slot->key != key) {
         evict(slot);
-        slot->descriptor = may_wait ? open(path, OPEN_FLAGS) : open_nowait(path);
+        slot->descriptor = page_cache_open(path, may_wait);
         slot->key = slot->descriptor < 0 ? 0 : key;
     }
     return slot->descriptor;

@@ -7,7 +7,7 @@
 
 #include "system/clock.h"
 #include "volume/read.h"
-#include "volume/round.h"
+#include "volume/turn.h"
 
 enum {
     BLOCK = VOLUME_BLOCK_BYTES,

@@ -1,14 +1,10 @@
 /* A fork-join pool for volume_serve. Its threads start on demand, and end with the process. */
 #define _GNU_SOURCE
-#include <poll.h>
 #include <pthread.h>
 #include <signal.h>
-#include <stdatomic.h>
 
-#include "system/clock.h"
 #include "volume/round.h"
-
-enum { POLL_US = 25 };
+#include "volume/turn.h"
 
 struct round {
     struct volume_front **fronts;
@@ -23,39 +19,6 @@ static pthread_cond_t has_work = PTHREAD_COND_INITIALIZER, has_finished = PTHREA
 static struct round *offered; /* the round that helpers may join */
 static int helpers;
 
-static _Thread_local struct round *current;
-static _Thread_local const struct volume_front *unchecked; /* until the first check of its turn */
-static _Thread_local uint64_t start_bytes;
-static _Thread_local int64_t polled_us;
-
-static uint64_t total_bytes(const struct volume_front *front)
-{
-    const struct volume_totals *totals = front->counters->totals;
-    return totals[VOLUME_OP_READ].size_bytes + totals[VOLUME_OP_WRITE].size_bytes + front->sliced_bytes;
-}
-
-int volume_has_time(int64_t stop_us)
-{
-    int64_t time_us = now_us();
-    if (!current)
-        return time_us < stop_us;
-    int is_unserved = unchecked && total_bytes(unchecked) == start_bytes;
-    unchecked = NULL;
-    if (is_unserved)
-        return 1;
-    if (current->interrupt >= 0 && time_us >= polled_us + POLL_US) {
-        polled_us = time_us;
-        if (poll(&(struct pollfd){current->interrupt, POLLIN, 0}, 1, 0) > 0)
-            current->is_over = 1;
-    }
-    return time_us < stop_us && !current->is_over;
-}
-
-int volume_interrupt(void)
-{
-    return current ? current->interrupt : -1;
-}
-
 /* Serves fronts until all have started. The mutex is held before and after. */
 static void take_turns(struct round *round)
 {
@@ -63,13 +26,9 @@ static void take_turns(struct round *round)
         int i = round->started++;
         struct volume_front *front = round->fronts[i];
         pthread_mutex_unlock(&mutex);
-        start_bytes = total_bytes(front);
-        current = round;
-        unchecked = front;
-        polled_us = now_us();
+        volume_turn_begin(front, round->interrupt, &round->is_over);
         front->outcome = volume_serve(round->level, front, round->budget_us);
-        current = NULL;
-        round->served_bytes[i] = total_bytes(front) - start_bytes;
+        round->served_bytes[i] = volume_turn_end();
         pthread_mutex_lock(&mutex);
         round->finished++;
     }

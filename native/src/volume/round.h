@@ -13,10 +13,4 @@
 void volume_round(int level, struct volume_front **fronts, uint64_t *served_bytes, int count,
                   int threads, int budget_us, int interrupt);
 
-/* Whether volume_serve may continue. In a round, a client that got nothing yet may once. */
-int volume_has_time(int64_t stop_us);
-
-/* The `interrupt` of this thread's round, or -1. */
-int volume_interrupt(void);
-
 #endif

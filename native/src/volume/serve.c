@@ -11,7 +11,7 @@
 #include "system/clock.h"
 #include "volume/flush.h"
 #include "volume/read.h"
-#include "volume/round.h"
+#include "volume/turn.h"
 #include "volume/write.h"
 
 enum {

@@ -2,7 +2,7 @@
 #include <string.h>
 
 #include "kernels/kernels.h"
-#include "volume/volume.h"
+#include "volume_log/log.h"
 
 /*
  * An entry is 16 bytes, little-endian:
