@@ -101,6 +101,11 @@ class _ReadAhead(threading.local):
 _read_ahead = _ReadAhead()
 
 
+def discount_read_ahead(disk_reads: int) -> None:
+    """Exclude from `misses` the I/O that native code has started in this thread without waiting."""
+    _read_ahead.disk_reads += disk_reads
+
+
 class RealFile:
     """A file descriptor.
 

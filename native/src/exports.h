@@ -14,3 +14,5 @@
 #include "volume/counters.h"
 #include "volume/serve.h"
 #include "volume/round.h"
+#include "store/store.h"
+#include "store/setup.h"

@@ -20,6 +20,7 @@ import lmdb
 
 from atoll.world import Disk, World
 from atoll.world.file_lock import lock_folder
+from native.store import SharedIndex
 from storage.device.checkpoints import Checkpoints
 from storage.device.recovery import DATA_FILE, JOURNAL_FILE, TURN_MS_MAX, enter, has_anchor
 from storage.model.index import LATER_TABLES, TABLES
@@ -121,6 +122,7 @@ class Environment:
         self.users: list[None] = []
         self.is_retired = False
         self.checkpoints: Checkpoints | None = None
+        self._shared: SharedIndex | None = None
         if create and not self.file.exists():
             folder.mkdir(0o700, exist_ok=True)
             allocate_lock_file(folder)
@@ -175,14 +177,27 @@ class Environment:
         allocated_bytes = os.fstat(self._presence.fileno()).st_blocks * _STAT_BLOCK_BYTES
         return IndexUsage(self.file_bytes(), allocated_bytes, pages * self.page_bytes)
 
+    def share(self) -> SharedIndex:
+        """Let native code read the index until it is remapped or closed; only a user may call."""
+        if self._shared is None:
+            self._shared = SharedIndex(self.env, memoryview(self.header)[FLAG_OFFSET:])
+        return self._shared
+
+    def _revoke(self) -> None:
+        shared, self._shared = self._shared, None
+        if shared is not None:
+            shared.revoke()
+
     def remap(self, size_bytes: int) -> None:
         """Change the size of the map, which must have no users."""
         if self.checkpoints is not None:
             self.checkpoints.make()  # ends the transaction that protects the last checkpoint
+        self._revoke()
         self.env.set_mapsize(size_bytes)
 
     def close(self) -> None:
         """Close the files; idempotent."""
         with self._closing:
+            self._revoke()
             self.header = bytes(FLAG_OFFSET + 1)
             self._opened.close()

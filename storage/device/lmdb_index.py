@@ -21,6 +21,7 @@ from typing import Any
 import lmdb
 
 from atoll.world import DiskError, DiskFullError, real_world
+from native.store import SharedIndex
 from storage.device import large_values, tails
 from storage.device.index_environment import FLAG_OFFSET, MAP_MARGIN_BYTES, Environment, IndexUsage
 from storage.device.index_pages import FreeList, Position, oldest_snapshot
@@ -88,6 +89,10 @@ class LmdbSnapshot:
             return self._environment.usage(self._txn)
         except (lmdb.Error, OSError) as error:
             raise _translate(error) from error
+
+    def share(self) -> SharedIndex:
+        """See `LmdbIndex.share`."""
+        return self._environment.share()
 
     def count(self) -> dict[str, int]:
         """Return the number of entries in each table."""
@@ -332,6 +337,11 @@ class LmdbIndex:
                 return self.snapshot(is_cold)
             raise _translate(error) from error
         return _ColdSnapshot(environment, txn) if is_cold else LmdbSnapshot(environment, txn)
+
+    def share(self) -> SharedIndex:
+        """Return the current environment for native reads. Compaction and growth revoke it."""
+        with self.snapshot() as snapshot:
+            return snapshot.share()
 
     def _grow(self, wait_ms: int) -> bool:
         """Enlarge the map if the file is near its end; return False if snapshots prevent that."""

@@ -33,6 +33,8 @@ VOLUME_CHANNELS = ReleaseFeature(
     "volume-channels", "0.4.0", Scope.PEER, "native connections for volumes"
 )
 """The node accepts the connections of `storage.volume.channels`."""
+READ_CHANNELS = ReleaseFeature("read-channels", "0.5.0", Scope.PEER, "native reads between nodes")
+"""The node knows the connections of `storage.node.read_channels`."""
 RECOVERY = ReleaseFeature("recovery", "0.4.0", Scope.PEER, "recoveries from a lost majority")
 """The node takes the rings of `storage.fleet.recovery`, and gives lost devices no vote."""
 

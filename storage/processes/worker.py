@@ -31,7 +31,7 @@ from atoll.log import get_logger
 from atoll.node_tls import NodesSettings
 from atoll.roles import RoleContext
 from atoll.status import MEASURES
-from atoll.world import Listener, wall_s
+from atoll.world import Listener, Stream, wall_s
 from atoll.world.direct import DirectDisk
 from atoll.world.real import SocketListener
 from storage.administration.calls import administration_handlers
@@ -59,6 +59,7 @@ from storage.node.enrollment import serve_enrollment
 from storage.node.key_delivery import delivery_handlers
 from storage.node.measures import latency_measures
 from storage.node.node import Node, node_handlers, open_node
+from storage.node.read_channels import ReadChannels, divert_read_channel
 from storage.node.report import ask_supervisor
 from storage.node.running import Running
 from storage.placement.epochs import Epochs
@@ -205,8 +206,10 @@ async def _serve_nodes(context: RoleContext, node: Node, listener: Listener) -> 
     await node_server(context, node, RpcSettings()).serve(listener, context.stopping)
 
 
-def node_server(context: RoleContext, node: Node, settings: RpcSettings) -> RpcServer:
-    """Return the server for the calls of other nodes."""
+def node_server(
+    context: RoleContext, node: Node, settings: RpcSettings, channels: ReadChannels | None = None
+) -> RpcServer:
+    """Return the server for the calls of other nodes, and for their native reads."""
     ask = ask_supervisor(context.world, DataFolder(context.data))
     handlers = node_handlers(node, context.world, ask, partial(survey, node))
     handlers |= delivery_handlers(context.world, context.data)
@@ -214,8 +217,14 @@ def node_server(context: RoleContext, node: Node, settings: RpcSettings) -> RpcS
     handlers |= replacement_handlers(running) | recovery_handlers(running)
     handlers |= administration_handlers(running)
     tls = native_tls(context.config[NodesSettings], context.world.clock)
-    enroll = partial(serve_enrollment, context.world, context.data)
-    return RpcServer(context.world, node.peers.identity, handlers, settings, tls, enroll)
+    divert = partial(_divert, context, channels)
+    return RpcServer(context.world, node.peers.identity, handlers, settings, tls, divert)
+
+
+async def _divert(context: RoleContext, channels: ReadChannels | None, stream: Stream) -> bool:
+    if await divert_read_channel(channels, stream):
+        return True
+    return await serve_enrollment(context.world, context.data, stream)
 
 
 class _Observer:

@@ -92,6 +92,10 @@ class DeviceLatencies:
         Among equals, local ones come first, then those with a message to be sent anyway: one more
         request in a message costs little. Otherwise the given order is kept.
         """
+        return [one[3] for one in self.ranked(numbers)]
+
+    def ranked(self, numbers: Iterable[int]) -> list[tuple[float, int, int, int]]:
+        """Do `fastest_first`; return each device's latency class, cost, position and number."""
         now_s = trio.current_time()
         timed = [(self.expected_s(one, now_s), at, one) for at, one in enumerate(numbers)]
         timed.sort()
@@ -107,7 +111,7 @@ class DeviceLatencies:
             cost = 0 if replica.is_local else 1 if replica.has_mail else 2
             ranked.append((tier_s, cost, position, number))
         ranked.sort()
-        return [one[3] for one in ranked]
+        return ranked
 
     def is_slower(self, number: int, other: int) -> bool:
         """Tell whether a device is expected to take several times as long as another."""

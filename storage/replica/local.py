@@ -104,6 +104,7 @@ class LocalReplica:
         reserve_bytes: see `storage.device.space`.
 
     Attributes:
+        index_reads: knows whether the records of objects are in the page cache.
         failed: why the device must not be used any more.
         is_filled: false while the device is new in an old cluster, and so has no vote.
     """
@@ -126,10 +127,10 @@ class LocalReplica:
         self._world = replace(world, threads=world.threads.limited(THREADS_MAX))
         self.read_timer = DiskTimer(world.clock, f"device {number} reads")
         self.write_timer = DiskTimer(world.clock, f"device {number} writes")
-        self._index_reads = CachedReads(world, self.read_timer)
+        self.index_reads = CachedReads(world, self.read_timer)
         self._container_reads = CachedReads(world, self.read_timer)  # warm when objects are cold
         self._openings = CachedReads(world, self.read_timer)
-        self.scans = Scans(world.clock, self._index_reads)
+        self.scans = Scans(world.clock, self.index_reads)
         self.failed: str | None = None
         self.is_filled = True
 
@@ -161,14 +162,14 @@ class LocalReplica:
     @property
     def is_cold(self) -> bool:
         """Whether reads of the index wait for a thread now."""
-        return self._index_reads.is_cold or self._container_reads.is_cold
+        return self.index_reads.is_cold or self._container_reads.is_cold
 
     def is_prompt(self, what: Read[Answer, bytes]) -> bool:
         """Tell whether `look_up` may be used now."""
         return self.is_reachable and not self._reads_of(what.function).is_cold
 
     def _reads_of(self, read: object) -> CachedReads:
-        return self._container_reads if read is CONTAINER.function else self._index_reads
+        return self._container_reads if read is CONTAINER.function else self.index_reads
 
     def look_up(self, what: Read[Answer, bytes], key: bytes) -> Answer:
         """Answer a read by key as `read` does, without the cost of coroutines."""

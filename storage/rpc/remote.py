@@ -88,6 +88,16 @@ class RemoteReplica:
         return self._number
 
     @property
+    def device_id(self) -> str:
+        """The id that the device must have."""
+        return self._device_id
+
+    @property
+    def address(self) -> str:
+        """The address of its node."""
+        return self._peer.address
+
+    @property
     def is_local(self) -> bool:
         """False."""
         return False

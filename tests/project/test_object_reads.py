@@ -12,6 +12,7 @@ READERS = {
     "storage/importer/survey.py": "compares links and manifests themselves",
     "storage/importer/catalog.py": "a system container",
     "storage/node/decisions.py": "a system container",
+    "storage/node/native_reads.py": "the rest of a body; C declines links and dynamic objects",
     "storage/s3/configuration.py": "a system container",
     "storage/s3/iam/store.py": "a system container",
     "storage/volume/hosting/objects.py": "a system container",

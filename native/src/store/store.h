@@ -13,6 +13,7 @@
 
 enum { STORE_ID_BYTES = 12, STORE_PAIRS_MAX = 64 };
 
+/* Other nodes receive these numbers; see wire.h. */
 enum store_status {
     STORE_READY,
     STORE_WAITING, /* store_poll will return the read's owner; then repeat the call */
@@ -62,18 +63,17 @@ struct store_read;
 /* Readable when store_poll has something to do. */
 int store_epoll(const struct store *store);
 
-/* Returns the owner of a read that has stopped waiting, or NULL. Call it until it returns NULL. */
+/*
+ * Handles what has arrived, including the requests of other nodes. Returns the owner of a waiting
+ * read that may be able to continue. Call it until it returns NULL.
+ */
 void *store_poll(struct store *store);
 
 /* Sends the queued requests to other nodes, one message for each. Call it before waiting. */
 void store_flush(struct store *store);
 
-/*
- * Starts a lookup, or returns NULL if too many reads are open. The name is copied. With
- * `wants_body`, a small payload comes with the record.
- */
-struct store_read *store_lookup(struct store *store, const struct store_name *name, int wants_body,
-                                void *owner);
+/* Starts a lookup, or returns NULL if too many reads are open. The name need not outlive the call. */
+struct store_read *store_lookup(struct store *store, const struct store_name *name, void *owner);
 
 /* Returns a status. If it is STORE_READY, `record` is set, and stays valid until store_close. */
 int store_result(struct store_read *read, const struct store_record **record);

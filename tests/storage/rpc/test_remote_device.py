@@ -416,7 +416,7 @@ async def test_a_reader_that_takes_nothing_costs_a_bounded_memory(tmp_path: Path
 async def test_a_device_with_a_cold_index_answers_other_nodes(autojump_clock: Clock) -> None:
     async with replica_pair() as seen:
         await seen.put(*seen.made.put("o", b"x"))
-        seen.local._index_reads._hits_needed = 2
+        seen.local.index_reads._hits_needed = 2
         record = await seen.remote.read(reads.NEWEST, PREFIX)
         assert await seen.remote.inline_payload(record) == b"x"
         assert not seen.local.is_cold
@@ -428,7 +428,7 @@ async def test_scans_leave_the_event_loop_while_they_are_long(autojump_clock, mo
 
     async with replica_pair() as seen:
         await seen.put(*seen.made.put("o", b"x"))
-        in_thread = seen.local._index_reads.apart = Mock(wraps=seen.local._index_reads.apart)
+        in_thread = seen.local.index_reads.apart = Mock(wraps=seen.local.index_reads.apart)
         monkeypatch.setattr(scans, "LONG_S", -1)
         assert await scan() == await scan()
         await seen.remote.read(reads.NEWEST, PREFIX)

@@ -1,0 +1,49 @@
+/*
+ * The messages of a channel, version 1: requests of a fixed size, and responses with a fixed head.
+ * Numbers are little-endian. storage/node/read_channels.py opens the connection.
+ *
+ * A client has at most one request under way for each call number, and responses may come in any order.
+ */
+#ifndef ATOLL_STORE_WIRE_H
+#define ATOLL_STORE_WIRE_H
+
+#include "store/entries.h"
+
+enum { READS_MAX = 128, CALLS_PER_READ = 16, CALLS_MAX = READS_MAX * CALLS_PER_READ };
+enum { WIRE_BLOCKS_MAX = 16, WIRE_DATA_BYTES_MAX = WIRE_BLOCKS_MAX * BLOCK_BYTES };
+
+enum wire_kind {
+    WIRE_VOTE,   /* the response has a vote */
+    WIRE_RECORD, /* the same, and the record as its data */
+    WIRE_OPEN,   /* opens a payload under the call's number, and reads from it */
+    WIRE_READ,   /* the response has blocks as its data, and their checksums */
+    WIRE_CLOSE   /* has no response, and cancels a request that is under way */
+};
+
+struct wire_request {
+    uint32_t call, serial;
+    uint64_t epoch; /* of the client's rings */
+    uint64_t payload_size, offset;
+    uint32_t size;
+    uint16_t device;
+    uint8_t kind;
+    uint8_t is_last; /* the payload is closed after this read */
+    uint8_t device_id[16];
+    struct payload_key key;
+    uint8_t unused[4];
+};
+
+struct wire_response {
+    uint32_t call, serial;
+    uint32_t status; /* STORE_READY, or a reason to decline */
+    uint32_t size;   /* of the data that follows */
+    union {
+        struct vote vote;
+        uint8_t sums[WIRE_BLOCKS_MAX * SUM_BYTES];
+    };
+};
+
+_Static_assert(sizeof(struct wire_request) == 104 && sizeof(struct wire_response) == 144, "no padding");
+_Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "structures are sent as they are");
+
+#endif

@@ -1,0 +1,146 @@
+"""Connects the native reader to a node: rings, devices, disks that need a thread, other nodes.
+
+C only repeats the easy case of a read, in which a majority agrees and the bytes are intact.
+docs/design/native.md has the design.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import AsyncGenerator
+from contextlib import aclosing, suppress
+from typing import Any, Final, cast
+
+import trio
+
+from atoll.certificates import Certificates
+from atoll.gil import yielding
+from atoll.ticking import rest
+from atoll.world.real import discount_read_ahead
+from native.connection import NativeTls
+from native.store import Reader, Ring
+from storage.model.container import ContainerRecord
+from storage.model.object import decode_object
+from storage.model.seal import unpack_body
+from storage.node.native_devices import NativeDevices
+from storage.node.node import Node
+from storage.node.read_channels import ReadChannels
+from storage.replica import reads
+from storage.replica.interface import ReplicaFailedError
+from storage.replica.local import LocalReplica
+
+TRIM_INTERVAL_S: Final = 30.0
+THREADS_MAX: Final = 256
+"""One for each payload that C can have open. C limits how many of them wait for one disk."""
+
+
+class NativeReads:
+    """The native reader of one process, which needs `native.store.is_supported`.
+
+    Its user calls `refresh` before each use of `handle`, and polls that for as long as `run` runs.
+
+    Args:
+        tls: for connections between nodes, if they use TLS.
+
+    Attributes:
+        handle: the `struct store *` of native/src/store/store.h.
+        channels: its connections to and from other nodes.
+
+    Raises:
+        OSError: descriptors or addresses are lacking.
+    """
+
+    def __init__(self, node: Node, tls: Certificates[NativeTls] | None) -> None:
+        world = node.store.world
+        self._node = node
+        self._epochs = node.epochs
+        self._threads = world.threads.limited(THREADS_MAX)
+        self._reader = Reader(bytes.fromhex(node.cluster.hash_salt))
+        self._cluster = self._reader.cluster
+        self._epoch = -1
+        self._probing: set[int] = set()
+        self.handle = self._reader.handle
+        self.channels = ReadChannels(world, node.peers, self._reader, tls)
+        self._devices = NativeDevices(node, self._reader, self.channels)
+        self.channels.on_change = self._devices.expire
+
+    def refresh(self) -> None:
+        """Tell C what has changed. No task may run between this call and the use of `handle`."""
+        cluster = self._cluster
+        if self._epoch != self._epochs.current:
+            self._set_rings({})  # lookups are declined until the new tables are ready
+        if cluster.read_ahead:
+            discount_read_ahead(cluster.read_ahead)
+            cluster.read_ahead = 0
+        self._devices.refresh()
+
+    def _set_rings(self, rings: dict[int, Ring]) -> None:
+        self._epoch = self._cluster.epoch = self._epochs.current
+        self._cluster.floor = self._epochs.floor
+        self._reader.set_rings(rings)
+
+    async def run(self) -> None:
+        """Do what C needs Python for, until cancelled."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._follow_rings)
+            nursery.start_soon(self._trim)
+            nursery.start_soon(self.channels.run)
+            while True:
+                await trio.lowlevel.wait_readable(self._cluster.attention)
+                os.eventfd_read(self._cluster.attention)
+                self.refresh()
+                self.channels.close_ended()
+                for number, payload in self._reader.take_fetches():
+                    nursery.start_soon(self._fetch, number, payload)
+                for replica, device in self._devices.local:
+                    if device.has_probe and replica.number not in self._probing:
+                        self._probing.add(replica.number)
+                        nursery.start_soon(self._probe, replica, bytes(device.probe))
+                    device.has_probe = 0
+
+    async def _follow_rings(self) -> None:
+        while True:
+            changed = self._node.follower.changed
+            with suppress(KeyError):  # a policy was removed meanwhile
+                rings = await self._threads.run_apart(self._convert_rings)
+                if not changed.is_set():
+                    self._set_rings(rings)
+            await changed.wait()
+
+    def _convert_rings(self) -> dict[int, Ring]:
+        placement = self._node.placement
+        with yielding():
+            return {one: Ring.of(placement.voters_of_objects(one)) for one in placement.policies}
+
+    async def _trim(self) -> None:
+        while True:
+            await rest(TRIM_INTERVAL_S)
+            self._reader.trim()
+
+    async def _fetch(self, number: int, payload: Any) -> None:
+        """Wait for a disk for as long as it takes. The read has its own deadline."""
+        replica = self._node.replicas.get(number)
+        timed = (replica.read_timer.run,) if isinstance(replica, LocalReplica) else ()
+        await self._threads.run_apart(*timed, self._reader.fetch, payload)
+        self._reader.end_fetch(payload)
+
+    async def _probe(self, replica: LocalReplica, prefix: bytes) -> None:
+        """Repeat a lookup that another node was refused, so that a cold index can become warm."""
+        with suppress(ReplicaFailedError):
+            await replica.read(reads.STANDING, prefix)
+        self._probing.discard(replica.number)
+
+    async def resume(
+        self, container: ContainerRecord, packed: bytes, start: int, stop: int
+    ) -> AsyncGenerator[bytes | memoryview]:
+        """Yield the rest of a body that C could not finish. It raises what `Payload.read` does.
+
+        Args:
+            packed: the object's record, from `struct store_record`.
+        """
+        record = decode_object(b"", unpack_body(packed))
+        async with self._node.store.open(container, record) as payload:
+            pieces = cast(AsyncGenerator[bytes | memoryview], payload.read(start, stop))
+            async with aclosing(pieces):
+                async for piece in pieces:
+                    yield piece
