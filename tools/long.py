@@ -109,28 +109,29 @@ class Run:
         return files
 
     def test(self, files: dict[str, list[str]], jobs: int, *, are_whole: bool) -> None:
-        """Run the files that have no valid result. Only results of whole files are recorded."""
-        is_prepared = all(step and step.has_passed for step in self.results.values())
+        """Run the tests that have not passed yet. Only results of whole files are recorded."""
         inputs, stored = Inputs(self._commit), self._record.parts
         digests = {name: inputs.digest(name) for name in files}
         valid = {name for name in files if name in stored and stored[name].inputs == digests[name]}
-        for name in files:
-            self.results[name] = stored[name] if name in valid and stored[name].has_passed else None
-        pending = [name for name in files if self.results[name] is None]
+        passed = {name: stored[name] for name in valid if stored[name].has_passed}
+        self.results |= {name: passed.get(name) for name in files}
+        # A test may have skipped for want of something that this machine has.
+        tests = files | {name: _skipped(files[name], passed[name]) for name in passed}
+        pending = [name for name in files if tests[name]]
         if jobs > 1:  # the longest first, so that none runs alone at the end
             pending.sort(key=lambda name: -stored[name].seconds if name in stored else 0)
         pending.sort(key=valid.__contains__)  # known failures must not hold up a resumed run
         pool = ThreadPoolExecutor(jobs)
         try:
             running = {
-                pool.submit(self._run_tests, name, files[name], digests[name]): name
+                pool.submit(self._run_tests, name, tests[name], digests[name]): name
                 for name in pending
             }
             for future in as_completed(running):
-                self.results[running[future]] = result = future.result()
-                # A test may have skipped for want of what a failed script builds.
-                if are_whole and (is_prepared or not result.skipped):
-                    stored[running[future]] = result
+                name, result = running[future], future.result()
+                self.results[name] = passed[name].after(result) if name in passed else result
+                if are_whole:
+                    stored[name] = self.results[name]
                     self._record.save()
         finally:
             pool.shutdown(wait=False, cancel_futures=True)
@@ -161,8 +162,9 @@ class Run:
         environment = (*IN_COPY, f"PYTEST_DEBUG_TEMPROOT={folder}")
         command = (*sandbox, *environment, *PYTEST, *options, *tests)
         has_passed, seconds = self._run(part, *command, report=report)
-        skips = ".//skipped[@type='pytest.skip']"
-        skipped = len(ElementTree.parse(report).findall(skips)) if report.exists() else 0  # noqa: S314
+        skips = ".//skipped[@type='pytest.skip']/.."
+        cases = ElementTree.parse(report).findall(skips) if report.exists() else []  # noqa: S314
+        skipped = [case.attrib["name"] for case in cases]
         if has_passed:
             shutil.rmtree(folder, ignore_errors=True)
         else:
@@ -201,6 +203,11 @@ class Run:
             if process.returncode is None:
                 _signal(process, signal.SIGKILL)
                 process.kill()
+
+
+def _skipped(tests: list[str], result: Result) -> list[str]:
+    """Return the ids of those tests that a result lists as skipped."""
+    return [test for test in tests if test.endswith(tuple(f"::{name}" for name in result.skipped))]
 
 
 def _signal(process: subprocess.Popen[bytes], number: int) -> None:

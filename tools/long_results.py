@@ -2,12 +2,12 @@
 
 import json
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
 from tools.long_inputs import RESULTS
 
-FORMAT = 1
+FORMAT = 2
 
 
 @dataclass(frozen=True)
@@ -17,14 +17,20 @@ class Result:
     Attributes:
         commit: the commit at which it ran.
         inputs: the result is valid at every commit with this `Inputs.digest`.
-        skipped: how many of its tests were skipped.
+        skipped: the names of its skipped tests, without their file and class.
     """
 
     commit: str
     has_passed: bool
     seconds: int
     inputs: str = ""
-    skipped: int = 0
+    skipped: list[str] = field(default_factory=list)
+
+    def after(self, retry: "Result") -> "Result":
+        """Return the result of the whole part, given that of another run of its skipped tests."""
+        if retry.has_passed and retry.skipped == self.skipped:
+            return self
+        return replace(retry, seconds=self.seconds + retry.seconds)
 
 
 @dataclass
@@ -75,7 +81,7 @@ def table(results: Mapping[str, Result | None]) -> str:
             rows.append((name, "not run", "", ""))
             continue
         outcome = "passed" if result.has_passed else "FAILED"
-        outcome += f", {result.skipped} skipped" if result.skipped else ""
+        outcome += f", {len(result.skipped)} skipped" if result.skipped else ""
         minutes, seconds = divmod(result.seconds, 60)
         rows.append((name, outcome, result.commit[:8], f"{minutes}:{seconds:02}"))
     part, outcome = (max(len(row[column]) for row in rows) for column in (0, 1))

@@ -8,9 +8,8 @@ import time
 import pytest
 
 from tests.schedule import ROOT
-from tools.long import Run
 from tools.long_inputs import RESULTS, Inputs
-from tools.long_results import Record, Result
+from tools.long_results import Record
 
 pytestmark = pytest.mark.process
 
@@ -25,6 +24,8 @@ def test_it(tmp_path):
     control = Path(os.environ["TMPDIR"])
     with (control / "runs").open("a") as runs:
         runs.write(os.environ["INSIDE"] + "{name} ")
+    if (control / "skip-{name}").exists():
+        pytest.skip("this machine cannot")
     while (control / "hold-{name}").exists():
         time.sleep(0.01)
     assert not (control / "break-{name}").exists()
@@ -138,6 +139,17 @@ def test_another_clone_finishes_an_interrupted_run_while_work_goes_on(repository
     assert '"unfinished": ""' in (clone.path / RESULTS).read_text()
 
 
+def test_skipped_tests_run_again_until_a_machine_can_run_them(repository, tmp_path):
+    both = FILES["tests/test_a.py"] + SAMPLE.format(name="c").replace("test_it", "test_other")
+    first = repository.commit(FILES | {"tests/test_a.py": both, "tests/test_b.py": ""})
+    (tmp_path / "skip-c").touch()
+    assert repository.run() == (0, ["a", "c"], ["passed, 1"])
+    assert repository.run() == (0, ["c"], ["passed, 1"])
+    (tmp_path / "skip-c").unlink()
+    assert repository.run() == (0, ["c"], [f"passed {first}"])
+    assert repository.run() == (0, [], [f"passed {first}"])
+
+
 BROKEN_BUILD = FILES | {"Makefile": "prepare-long:\n\tfalse\n"}
 
 
@@ -216,14 +228,3 @@ def test_results_of_a_shallow_clone_are_not_valid_in_a_full_one(repository, monk
     digest = Inputs("HEAD").digest("tests/test_a.py")
     monkeypatch.chdir(repository.path)
     assert Inputs("HEAD").digest("tests/test_a.py") != digest
-
-
-@pytest.mark.parametrize(("is_prepared", "kept"), [(True, {"a", "b"}), (False, {"b"})])
-def test_skips_after_a_failed_script_are_not_recorded(repository, monkeypatch, is_prepared, kept):
-    commit, record = repository.commit(FILES), Record()
-    monkeypatch.chdir(repository.path)
-    run = Run(commit, record)
-    run.results["tools/long/released.sh"] = Result(commit, is_prepared, 0)
-    run._run_tests = lambda part, _, digest: Result(commit, True, 0, digest, int(part == "a"))
-    run.test({"a": [], "b": []}, 1, are_whole=True)
-    assert record.parts.keys() == kept
