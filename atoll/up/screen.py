@@ -74,15 +74,16 @@ def build_note(kind: str) -> str:
         command = f"run `make{folder} compile`"
     else:
         command = "install the wheel that `make wheel` builds in a checkout"
+    of_tests = "unoptimized build of `make test-full`, which can be slower than the interpreted one"
     remedies = {
-        "unoptimized": ("unoptimized", command),
-        "missing": ("interpreted", command),
-        "disabled": ("interpreted", f"unset {INTERPRETED}"),
+        "unoptimized": (of_tests, command),
+        "missing": ("slower, interpreted build", command),
+        "disabled": ("slower, interpreted build", f"unset {INTERPRETED}"),
     }
     if kind not in remedies:
         return ""
     name, remedy = remedies[kind]
-    return f"This is the slower, {name} build. For full speed, {remedy}, and restart."
+    return f"This is the {name}. For full speed, {remedy}, and restart."
 
 
 def parse_lines(answer: Answer) -> list[ScreenLine | str]:

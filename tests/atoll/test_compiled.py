@@ -93,7 +93,8 @@ def test_the_start_screen_names_the_build_and_the_way_to_a_faster_one(root, monk
     assert "slower, interpreted build. For full speed, run `make compile`" in note()
     compiled.STAMP.write_text(compiled.stamp() + compiled.UNOPTIMIZED)
     monkeypatch.setattr(screen, "IS_CHECKOUT", False)
-    assert "slower, unoptimized build. For full speed, install the wheel" in note()
+    assert "build of `make test-full`, which can be slower than the interpreted one" in note()
+    assert "For full speed, install the wheel" in note()
     compiled.STAMP.write_text(compiled.stamp())
     assert note() == "# This is the compiled build."
     monkeypatch.setenv(compiled.INTERPRETED, "1")
