@@ -22,4 +22,5 @@ pytest_plugins = (
     "tests.sampling",
     "tests.schedule",
     "tests.tiers",
+    "tests.workers",
 )

@@ -9,14 +9,11 @@ import pytest
 import atoll.log
 from tests.cloud import shared_forks
 from tests.cloud.told_secrets import told_secrets
-from tests.sandbox.sandbox import note_report, run_in_sandbox
 from tests.tiers import needs
 
 
-def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> bool | None:
-    """Run tests that make networks in a machine of their own."""
+def pytest_runtest_protocol(item: pytest.Item) -> None:
     shared_forks.forks_commands = not item.get_closest_marker("long")
-    return run_in_sandbox(item, nextitem) or None
 
 
 @pytest.hookimpl(wrapper=True)
@@ -30,7 +27,6 @@ def pytest_runtest_makereport(
         if told := list(told_secrets(data, report.capstderr)):
             report.outcome = "failed"
             report.longrepr = "there is a secret in the log:\n" + "\n".join(told)
-    note_report(item.config, report)
     return report
 
 

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 RECORD = Path(__file__).with_name("costs.txt")
 MEASURED = Path(__file__).parents[1] / "build" / "costs"
-RUNS = ("test", "test-full", "timing")
+RUNS = ("test", "test-full")
 """tools/test.sh saves the measurements of each of these in `MEASURED`."""
 HEADER = "# CPU seconds, seconds, test, deciding marker. `make record-costs` writes this file.\n"
 
@@ -22,7 +22,8 @@ class Cost(NamedTuple):
     """The total of those cases of a test function that have the same deciding marker.
 
     Attributes:
-        marker: the marker that decides the tier, or "" if the cost does; see tests/tiers.py.
+        marker: the marker that decides the tier, "program" for an unmarked test that started one,
+            or "" if the cost decides; see tests/tiers.py.
     """
 
     file: str

@@ -74,10 +74,10 @@ class _Costs:
             yield cost_record.Cost(*key, max(0, self._cpu_s[key]), seconds)
 
     def pytest_runtest_logstart(self) -> None:
-        """Charge a test neither for the collection nor for a sandbox that ran before it."""
+        """Do not charge a test for what this process did before it."""
         self._counted_s = _cpu_s()
 
-    @pytest.hookimpl(wrapper=True, trylast=True)  # innermost: before a sandbox sends the report
+    @pytest.hookimpl(wrapper=True)
     def pytest_runtest_makereport(self) -> Generator[None, pytest.TestReport, pytest.TestReport]:
         """Add to a report what its phase took of the processor; it may go to another process."""
         report = yield
@@ -92,8 +92,7 @@ class _Costs:
 
     def pytest_sessionfinish(self, exitstatus: int) -> None:
         is_complete = exitstatus in (pytest.ExitCode.OK, pytest.ExitCode.TESTS_FAILED)
-        is_worker = hasattr(self._config, "workerinput")
-        if (path := self._config.getoption("save_costs")) and is_complete and not is_worker:
+        if (path := self._config.getoption("save_costs")) and is_complete:
             cost_record.write(path, self._costs())
 
     def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:

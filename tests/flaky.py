@@ -20,8 +20,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    is_worker = hasattr(config, "workerinput")  # of xdist: it reports to who started it
-    if not is_worker and (cache := getattr(config, "cache", None)) is not None:
+    if (cache := getattr(config, "cache", None)) is not None:
         config.pluginmanager.register(_Failures(cache, is_second=config.getoption("alone")))
 
 

@@ -1,4 +1,4 @@
-"""Orders the test files of a parallel run, and hands them to the workers.
+"""Orders the test files of a parallel run.
 
 The longest files come first, so that no core is left with a long file at the end. `make test-full`
 compiles the data path meanwhile, so it begins with the files that start no process, which run
@@ -7,12 +7,10 @@ interpreted.
 
 import fcntl
 from collections import Counter
-from collections.abc import Generator
 from contextlib import suppress
 from pathlib import Path
 
 import pytest
-from xdist.scheduler import LoadFileScheduling
 
 from tests import cost_record
 
@@ -21,8 +19,6 @@ COMPILE_LOCK = ROOT / ".venv" / "compile.lock"
 """Held by the Makefile while it compiles."""
 GUESSED_S = {"guest": 60, "process": 5, "slow": 1}
 """The duration of a test that is not in tests/costs.txt, by its first marker of these."""
-TOGETHER = ("tests/project/",)
-"""Folders whose files share something expensive, such as the parsed sources."""
 
 
 def wait_for_compiler(lock: Path = COMPILE_LOCK) -> None:
@@ -62,27 +58,3 @@ def expected_seconds(items: list[pytest.Item], costs: list[cost_record.Cost]) ->
             guesses = (GUESSED_S[name] for name in GUESSED_S if item.get_closest_marker(name))
             seconds[item.path] += next(guesses, 0.1)
     return seconds
-
-
-class _FilesOrFolders(LoadFileScheduling):
-    """Gives a worker a whole file at a time, or a whole folder of `TOGETHER`."""
-
-    def _split_scope(self, nodeid: str) -> str:
-        return next(filter(nodeid.startswith, TOGETHER), super()._split_scope(nodeid))
-
-
-@pytest.hookimpl(optionalhook=True)
-def pytest_xdist_make_scheduler(config: pytest.Config, log: object) -> LoadFileScheduling | None:
-    return _FilesOrFolders(config, log) if config.getoption("longest_first") else None
-
-
-@pytest.hookimpl(wrapper=True)
-def pytest_make_collect_report(
-    collector: pytest.Collector,
-) -> Generator[None, pytest.CollectReport, pytest.CollectReport]:
-    """Let one worker at a time import a file; the others then find its bytecode cached."""
-    if not isinstance(collector, pytest.Module):
-        return (yield)
-    with collector.path.open() as file:
-        fcntl.flock(file, fcntl.LOCK_EX)
-        return (yield)

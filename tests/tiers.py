@@ -4,6 +4,7 @@ A test's tier depends only on its markers and on tests/costs.txt: never on the u
 the other selected tests.
 """
 
+import subprocess
 import sys
 from collections import Counter
 from collections.abc import Callable, Generator, Iterable, Mapping
@@ -13,7 +14,7 @@ import pytest
 
 from tests import cost_record
 
-BUDGET_CPU_S = 520
+BUDGET_CPU_S = 440
 """For the tests of `make test`. Installation, mypy and collection take the rest of ten minutes."""
 NEEDS = {
     "guest": "boot a guest",
@@ -25,7 +26,7 @@ NEEDS = {
     "process": "start a cloud, a client or another program",
 }
 """The markers that put a test into `make test-full`, and how the closing lines describe them."""
-REASONS = {**NEEDS, "cost": "are too expensive"}
+REASONS = {**NEEDS, "cost": "are too expensive, or start a program"}
 NEEDS_PROCESS = ("sandbox", "guest", "server", "browser")
 """Markers that imply `process`."""
 NOT_QUICK = ("process", "slow", "long")
@@ -36,8 +37,6 @@ Fixture = TypeVar("Fixture", bound=Callable[..., Any])
 
 def needs(*markers: str) -> Callable[[Fixture], Fixture]:
     """Give markers to every test that uses a fixture. Goes below `@pytest.fixture`."""
-    if "timing" in markers:
-        raise ValueError("mark the tests themselves: tools/test.sh searches their files for timing")
 
     def decorate(fixture: Fixture) -> Fixture:
         fixture.needs = markers
@@ -72,6 +71,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     if tier := config.getoption("tier"):
         config.pluginmanager.register(_Tier(tier))
+        config.pluginmanager.register(_MarkersForRecord(config))
     if config.getoption("quick"):
         config.pluginmanager.register(_Quick())
     if config.getoption("require_installed"):
@@ -103,7 +103,7 @@ def affordable(costs: list[cost_record.Cost], budget_cpu_s: float) -> dict[tuple
     for cost in sorted((cost for cost in costs if not cost.marker), key=lambda cost: cost.cpu_s):
         spent_s += cost.cpu_s
         fits[cost.file, cost.function] = spent_s <= budget_cpu_s
-    return fits
+    return fits | {(cost.file, cost.function): False for cost in costs if cost.marker == "program"}
 
 
 def tier_of(item: pytest.Item, fits: Mapping[tuple[str, str], bool]) -> tuple[str, str]:
@@ -117,15 +117,6 @@ def tier_of(item: pytest.Item, fits: Mapping[tuple[str, str], bool]) -> tuple[st
     if marker == "smoke" or fits.get(cost_record.function_of(item.nodeid), looks_cheap):
         return "test", ""
     return "test-full", "cost"
-
-
-@pytest.hookimpl(wrapper=True, trylast=True)  # innermost: before a sandbox sends the report
-def pytest_runtest_makereport(
-    item: pytest.Item,
-) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    report = yield
-    report.deciding_marker = deciding_marker(item)  # for tests/costs.py
-    return report
 
 
 def _deselect(
@@ -151,16 +142,10 @@ class _Tier:
         others = {item: tier for item, tier in tiers.items() if tier[0] != self._tier}
         _deselect(config, items, others)
         self._left_out = list(others.values())
-        if hasattr(config, "workeroutput"):  # with xdist, only the workers collect
-            config.workeroutput["left_out"] = self._left_out
-
-    @pytest.hookimpl(optionalhook=True)
-    def pytest_testnodedown(self, node: Any) -> None:
-        self._left_out = getattr(node, "workeroutput", {}).get("left_out", self._left_out)
 
     def pytest_unconfigure(self, config: pytest.Config) -> None:
         is_rerun = config.getoption("lf", False)  # it collects only what failed
-        if not config.getoption("left_out") or is_rerun or hasattr(config, "workeroutput"):
+        if not config.getoption("left_out") or is_rerun:
             return
         write = config.get_terminal_writer().line
         for tier, count in sorted(Counter(tier for tier, _ in self._left_out).items()):
@@ -168,6 +153,38 @@ class _Tier:
             for reason, description in REASONS.items():
                 if count := self._left_out.count((tier, reason)):
                     write(f"{count:8} {description}")
+
+
+class _MarkersForRecord:
+    """Tells tests/costs.py which marker decides each test's tier.
+
+    An unmarked test that starts a program other than Python is recorded as "program". Otherwise
+    its low cost could move it into `make test`, whose machine may lack the program.
+    """
+
+    def __init__(self, config: pytest.Config) -> None:
+        self._has_started_program = False
+        start = subprocess.Popen.__init__  # an audit hook would slow every test down
+
+        def record(process: subprocess.Popen[Any], args: Any, *rest: Any, **options: Any) -> None:
+            program = args[0] if isinstance(args, list | tuple) else args
+            self._has_started_program |= str(program) != sys.executable
+            start(process, args, *rest, **options)
+
+        patch = pytest.MonkeyPatch()
+        patch.setattr(subprocess.Popen, "__init__", record)
+        config.add_cleanup(patch.undo)
+
+    def pytest_runtest_logstart(self) -> None:
+        self._has_started_program = False
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_runtest_makereport(
+        self, item: pytest.Item
+    ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+        report = yield
+        report.deciding_marker = deciding_marker(item) or "program" * self._has_started_program
+        return report
 
 
 class _Quick:
@@ -203,7 +220,6 @@ class _Quick:
 class _RequireInstalled:
     """Turns a skip for a missing program into a failure."""
 
-    # Not when the report is created: tests in a sandbox create theirs in another pytest.
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> Generator[None, None, None]:
         if report.skipped and isinstance(report.longrepr, tuple | list):

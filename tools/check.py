@@ -84,7 +84,7 @@ def main(packages: list[str]) -> None:
     tests = select(packages or changed_files())
     print("check:", *tests, flush=True)
     os.chdir(ROOT)
-    options = ("-q", "--quick", "-n", "auto", "--dist", "loadfile")
+    options = ("-q", "--quick", f"--workers={len(os.sched_getaffinity(0))}")
     os.execv(sys.executable, [sys.executable, "-m", "pytest", *options, *tests])  # noqa: S606
 
 

@@ -1,6 +1,5 @@
 """A real cloud in processes of its own: started, watched, killed and always ended by its test."""
 
-import ctypes
 import json
 import os
 import re
@@ -31,6 +30,7 @@ from tests.cloud.shared_forks import (
     run_forked,
 )
 from tests.cloud.told_secrets import secrets_in, told_secrets
+from tests.sandbox.sandbox import die_with_parent
 from tests.schedule import wait_for_compiler
 
 ATOLL = [sys.executable, "-c", "from atoll.cli import main; main()"]
@@ -41,9 +41,7 @@ LOOK_S, LOOK_S_MAX = 0.01, 0.1
 """Between two looks at what is waited for: each takes the processor from what is to happen."""
 PAUSE_S_MAX = 1.0
 """After a condition that took long to evaluate."""
-_PR_SET_PDEATHSIG = 1
 _EXCEPTION = re.compile(r"^[ |]*(([A-Za-z_][\w.]*): .*)", re.MULTILINE)
-_libc = ctypes.CDLL(None)
 
 T = TypeVar("T")
 
@@ -57,10 +55,6 @@ def wait_for(condition: Callable[[], T | None], patience_s: float = PATIENCE_S) 
         took_s = time.monotonic() - began_s - waited_s  # much, if the condition runs a command
         time.sleep(max(LOOK_S, min(LOOK_S_MAX, waited_s / 20), min(PAUSE_S_MAX, 3 * took_s)))
     raise AssertionError("waited in vain")
-
-
-def _die_with_parent() -> None:
-    _libc.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
 
 
 def _error_in(traceback: str) -> str:
@@ -182,7 +176,7 @@ class RunningCloud:
                 stderr=errors,
                 text=True,
                 start_new_session=True,
-                preexec_fn=_die_with_parent,
+                preexec_fn=die_with_parent,
             )
 
     def comes_up(self) -> bool:

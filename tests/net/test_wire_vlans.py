@@ -27,7 +27,7 @@ def test_vlans_and_trunks_on_linux_bridges(tmp_path: Path) -> None:
     )
     shared = [tmp_path, *dict.fromkeys((str(ROOT), sys.base_prefix, "/usr"))]
     lines = (
-        "export PATH=/usr/sbin:/usr/bin ATOLL_TEST_PLUGINS=linuxbridge ATOLL_SANDBOX_REPORTS=",
+        "export PATH=/usr/sbin:/usr/bin ATOLL_TEST_PLUGINS=linuxbridge ATOLL_IN_SANDBOX=1",
         "modprobe -a br_netfilter tun",
         *(f"mkdir -p {path}; {MOUNT} share{n} {path}" for n, path in enumerate(shared) if n),
         f"mkdir /run/netns; cd {ROOT}",

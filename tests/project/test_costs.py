@@ -22,9 +22,9 @@ def test_busy():
 def test_the_most_expensive_files_are_named(tmp_path: Path) -> None:
     for name, cpu_s in (("cheap", 0), ("dear", 0.2), ("dearest", 1)):
         (tmp_path / f"test_{name}.py").write_text(BUSY.format(cpu_s=cpu_s))
-    plugins = ("-p", "tests.costs", "-p", "xdist")
+    plugins = ("-p", "tests.costs", "-p", "tests.workers")
     done = subprocess.run(
-        [sys.executable, "-m", "pytest", "-q", *plugins, "-n", "1", "--costs", "2"],
+        [sys.executable, "-m", "pytest", "-q", *plugins, "--workers", "1", "--costs", "2"],
         cwd=tmp_path,
         env={"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"},
         capture_output=True,

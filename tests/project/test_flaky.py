@@ -41,7 +41,7 @@ def run(folder: Path, *flags: str) -> subprocess.CompletedProcess[str]:
 
 @pytest.mark.slow
 def test_a_flaky_test_is_named_with_its_first_failure(tmp_path: Path) -> None:
-    first = run(tmp_path, "-p", "xdist", "-n", "1")
+    first = run(tmp_path, "-p", "tests.workers", "--workers", "1")
     assert first.returncode == 1
     assert "FLAKY" not in first.stdout
     second = run(tmp_path, "--lf", "--alone")

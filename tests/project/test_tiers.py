@@ -13,9 +13,8 @@ import pytest
 
 from tests import cost_record
 from tests.cost_record import Cost
-from tests.project.source_tree import sources
 from tests.schedule import ROOT, expected_seconds, wait_for_compiler
-from tests.tiers import BUDGET_CPU_S, NEEDS, needs
+from tests.tiers import BUDGET_CPU_S, NEEDS, affordable
 
 SAMPLE = """
 import subprocess
@@ -84,6 +83,16 @@ def test_a_missing_server_fails_and_other_skips_stay(tmp_path):
     assert outcomes(tmp_path, "-m", "slow", "--require-installed") == (1, expected)
 
 
+@pytest.mark.process
+def test_a_cheap_test_that_starts_a_program_is_kept_out_of_make_test(tmp_path):
+    outcomes(tmp_path, "-p", "tests.costs", "--tier=test", "--save-costs=record")
+    fits = affordable(cost_record.read(tmp_path / "record"), BUDGET_CPU_S)
+    assert {name: fit for (_, name), fit in fits.items()} == {
+        "test_plain": True,
+        "test_unmarked": False,
+    }
+
+
 MARKERS = ("long", "smoke", "slow", *NEEDS)
 COMBINATIONS = [
     markers
@@ -100,6 +109,8 @@ def write_project(folder):
         (folder / name).mkdir(parents=True)
     for name in ("__init__", "cost_record", "costs", "flaky", "sampling", "schedule", "tiers"):
         shutil.copy(ROOT / "tests" / f"{name}.py", folder / "tests")
+    shutil.copy(ROOT / "tests/workers.py", folder / "tests")
+    shutil.copytree(ROOT / "tests/sandbox", folder / "tests/sandbox")
     shutil.copy(ROOT / "tools/test.sh", folder / "tools")
     programs = {"pytest": f'exec {sys.executable} -m pytest "$@"', "nproc": "echo 1"}
     for name, command in programs.items():
@@ -121,9 +132,10 @@ def test_every_test_belongs_to_exactly_one_tier(tmp_path):
     names = write_project(tmp_path)
     environment = {
         "PATH": f"{tmp_path}/.venv/bin:{os.environ['PATH']}",
+        "ATOLL_IN_SANDBOX": "1",
         "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
         "PYTEST_PLUGINS": "tests.costs,tests.flaky,tests.sampling,tests.schedule,tests.tiers",
-        "PYTEST_ADDOPTS": "-p xdist --disable-warnings",
+        "PYTEST_ADDOPTS": "-p tests.workers --disable-warnings",
     }
     printed = {
         tier: subprocess.check_output(
@@ -142,19 +154,8 @@ def test_every_test_belongs_to_exactly_one_tier(tmp_path):
     assert first == smoke | {"test_cheap", "test_cheap_slow", "test_new"}
     closing = printed["test"].partition(f"\n{len(first)} passed")[2]
     assert f"Left out: {len(ran) - len(first)} tests that `make test-full` runs.\n" in closing
-    assert " 3 are too expensive\n" in closing
+    assert " 3 are too expensive, or start a program\n" in closing
     assert closing.endswith(f"Left out: {len(long)} tests that `make test-long` runs.\n")
-
-
-def test_the_search_for_timing_tests_finds_them_all():
-    """tools/test.sh collects them only from the test files that name the marker."""
-    others = (source for source in sources("tests") if "/test_" not in source.name)
-    assert [source.name for source in others if "mark.timing" in source.text] == []
-
-
-def test_a_fixture_cannot_hide_the_marker_timing():
-    with pytest.raises(ValueError, match="timing"):
-        needs("timing")
 
 
 @pytest.mark.process
@@ -188,15 +189,12 @@ def test_every_run_of_make_test_requires_the_servers():
 
 
 @pytest.mark.process
-@pytest.mark.parametrize(
-    ("parallel", "timing", "verdict"),
-    [(0, 0, 0), (1, 0, 1), (0, 1, 1), (1, 5, 1), (0, 5, 0), (5, 0, 0), (5, 5, 5), (2, 0, 2)],
-)
-def test_a_rerun_that_passes_does_not_change_the_verdict(tmp_path, parallel, timing, verdict):
+@pytest.mark.parametrize("verdict", [0, 1, 2, 5])
+def test_a_rerun_that_passes_does_not_change_the_verdict(tmp_path, verdict):
     for folder in ("tools", "tests", ".venv/bin"):
         (tmp_path / folder).mkdir(parents=True)
     (tmp_path / "tools/test.sh").symlink_to(ROOT / "tools/test.sh")
-    cases = f'*--lf*) exit 0;; *"not timing"*) exit {parallel};; *) exit {timing};;'
+    cases = f"*--lf*) exit 0;; *) exit {verdict};;"
     (tmp_path / ".venv/bin/pytest").write_text(f'#!/bin/sh\ncase "$*" in {cases} esac')
     (tmp_path / ".venv/bin/pytest").chmod(0o755)
     assert subprocess.run([tmp_path / "tools/test.sh", "test-full"]).returncode == verdict
