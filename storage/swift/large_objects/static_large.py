@@ -9,11 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
+from http import HTTPStatus
 from typing import NamedTuple
 from urllib.parse import quote
 
-import trio
-
+from atoll.concurrency import gather
 from storage.model.container import ContainerRecord
 from storage.model.errors import PayloadLostError, StoreError
 from storage.model.header_text import encode
@@ -195,29 +195,30 @@ class StaticLargeObjects:
     async def _find(
         self, caller: Caller, account: str, pieces: Sequence[Piece]
     ) -> dict[str, ObjectRecord | str]:
-        """Return the requested objects by path, or the reason why one is not available."""
-        found: dict[str, ObjectRecord | str] = {}
-        waiting = iter({piece.path: piece.place for piece in pieces if piece.path}.items())
+        """Return the requested objects by path, or the reason why one cannot be a segment.
+
+        Raises:
+            StoreError: the store is at fault, so the client should send the same manifest again.
+        """
+        places = {piece.path: piece.place for piece in pieces if piece.path}
         owned: dict[str, ContainerRecord] = {}
 
-        async def find_some() -> None:
-            for path, (container, name) in waiting:
-                try:
-                    target = Target(Level.OBJECT, account, container, name)
-                    record = await self._find_one(caller, target, owned)
-                except (SwiftError, StoreError) as error:
-                    found[path] = status_line(response_of(error).status)
-                    continue
-                found[path] = record
-                if record.account != account:
-                    found[path] = "Links to other accounts cannot be segments"
-                elif OBJECT_MANIFEST in record.system:
-                    found[path] = "Dynamic large objects cannot be segments"
+        async def find(path: str) -> ObjectRecord | str:
+            target = Target(Level.OBJECT, account, *places[path])
+            try:
+                record = await self._find_one(caller, target, owned)
+            except (SwiftError, StoreError) as error:
+                status = response_of(error).status
+                if status >= HTTPStatus.INTERNAL_SERVER_ERROR:
+                    raise
+                return status_line(status)
+            if record.account != account:
+                return "Links to other accounts cannot be segments"
+            if OBJECT_MANIFEST in record.system:
+                return "Dynamic large objects cannot be segments"
+            return record
 
-        async with trio.open_nursery() as nursery:
-            for _ in range(min(CONCURRENCY, len(pieces))):
-                nursery.start_soon(find_some)
-        return found
+        return dict(zip(places, await gather(find, places, CONCURRENCY), strict=True))
 
     async def _find_one(
         self, caller: Caller, target: Target, owned: dict[str, ContainerRecord]

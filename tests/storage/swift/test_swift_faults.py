@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
@@ -277,3 +278,18 @@ async def test_repeated_headers_are_one_list(c: Client) -> None:
     etag = (await c("HEAD", "c", "o"))["etag"]
     pairs = [("if-match", '"x"'), ("if-match", f'"{etag}"')]
     assert (await c.request("HEAD", c.path("c", "o"), pairs)).status == 200
+
+
+async def test_a_manifest_is_not_blamed_for_segments_that_cannot_be_looked_up(
+    swift: Swift, c: Client
+) -> None:
+    """Clients retry a 503, but give up a whole upload after a 400."""
+    await c("PUT", "c", "p", body=DATA[:1000])
+    manifest = json.dumps([{"path": "/c/o"}, {"path": "/c/p"}]).encode()
+    client = faulty(swift, object=raising(UnavailableError("no quorum")))
+    query = "multipart-manifest=put"
+    assert (await client("PUT", "c", "large", query=query, body=manifest)).status == 503
+    slow = await client("PUT", "c", "large", query=f"{query}&heartbeat=on", body=manifest)
+    assert b"Response Status: 503 Service Unavailable" in slow.body
+    assert (await c("HEAD", "c", "large")).status == 404
+    assert (await c("PUT", "c", "large", query=query, body=manifest)).status == 201
