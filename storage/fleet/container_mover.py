@@ -33,6 +33,7 @@ from storage.replica.interface import Replica, ReplicaFailedError
 HANDS = 32
 """How many names are moved at the same time."""
 TELL_INTERVAL_S = 2.0
+DRAIN_ADVICE = "drain it if it will not return"
 Tell = Callable[[str], None]
 Wait = Callable[[Tell], Awaitable[None]]
 log = get_logger()
@@ -292,7 +293,8 @@ class ContainerMover:
             before = self.removed
             for number, replica in self._each_device(policy):
                 if not replica.is_reachable:
-                    raise ReplicaFailedError(number, "is silent, and may hold old copies")
+                    reason = f"is silent, and may hold old copies; {DRAIN_ADVICE}"
+                    raise ReplicaFailedError(number, reason)
                 await self._visit(container, policy, replica, remove_page)
 
     async def _remove(

@@ -83,6 +83,14 @@ class Operators:
                     cluster.abandoned.add(number)
                     await self._try(f"remove dead {number}", _remove(number))
 
+    async def remove_failed(self) -> str:
+        """Remove the dead devices that are marked out; return as `wait` does."""
+        failed = sorted(self._cluster.newest.out.intersection(self._cluster.lost))
+        self._cluster.abandoned.update(failed)
+        for number in failed:
+            await self._insist(f"remove dead {number}", _remove(number))
+        return await self.wait() if failed else ""
+
     async def _insist(self, what: str, command: _Command) -> None:
         """Repeat a command until it has begun its change, or was refused."""
         while await self._try(what, command) not in ENDS:

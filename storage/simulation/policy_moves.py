@@ -14,7 +14,7 @@ import trio
 
 from storage.duties.duty import free_duty
 from storage.duties.failures import EXPECTED
-from storage.fleet.container_mover import ContainerMover
+from storage.fleet.container_mover import DRAIN_ADVICE, ContainerMover
 from storage.fleet.fence import Fence
 from storage.fleet.move_orders import Order, give_order, open_orders
 from storage.model.container import TABLE, ContainerRecord, read_container
@@ -25,7 +25,9 @@ from storage.simulation.activity import Activity, RunContext
 from storage.simulation.checker import VERSIONED, ViolationError
 from storage.simulation.doors.exchange import ACCOUNT
 from storage.simulation.faults import TRANSIENT_KINDS
+from storage.simulation.inspection import expect
 from storage.simulation.machine import DATA_FOLDER, Worker
+from storage.simulation.operators import Operators
 from storage.simulation.process import OperationCutError
 from storage.simulation.stored import Stored
 
@@ -138,7 +140,7 @@ class PolicyMoves(Activity):
             await worker.call(lambda _: rival.run_once())
 
     async def settle(self) -> None:
-        """Wait until the keepers have carried out all orders."""
+        """Wait until the keepers have carried out all orders; drain a device if one says so."""
 
         async def read(store: Store) -> list[Order]:
             return [order async for order in open_orders(store)]
@@ -148,5 +150,8 @@ class PolicyMoves(Activity):
             with suppress(*_PASSING):
                 if not (orders := await self._any_worker().request(read)):
                     return
+                if any(DRAIN_ADVICE in order.state for order in orders):
+                    waiting = await Operators(self._cluster, self._random).remove_failed()
+                    expect(not waiting, waiting)
             await trio.sleep(1)
         raise ViolationError(f"policy moves do not end: {orders}")

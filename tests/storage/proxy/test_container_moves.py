@@ -269,7 +269,9 @@ async def test_a_device_that_is_away_holds_up_the_end_and_nothing_else() -> None
         await env.mover().run_once()
         order = await find_order(env.store, ACCOUNT, CONTAINER)
         assert order is not None
-        assert order.state == "waits: device 0: is silent, and may hold old copies"
+        assert order.state == (
+            "waits: device 0: is silent, and may hold old copies; drain it if it will not return"
+        )
         assert env.store.policies.name_of((await env.container()).policy) == "coded"
         assert await env.get("o7") == BIG
         replica.failed = None
