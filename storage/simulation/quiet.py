@@ -13,6 +13,7 @@ from dataclasses import replace
 import trio
 
 from atoll.branch import branches
+from atoll.concurrency import gather
 from atoll.world import wall_s
 from atoll.world.interface import T
 from atoll.world.simulated import simulated_world
@@ -39,6 +40,7 @@ from storage.simulation.cluster import (
 )
 from storage.simulation.doors.exchange import ACCOUNT
 from storage.simulation.inspection import expect, inspect_cluster, inspect_indexes
+from storage.simulation.machine import Machine
 from storage.simulation.workload import Client
 from storage.writer.compaction import BUSY_LEVEL
 from storage.writer.conversion import is_converted
@@ -190,9 +192,13 @@ class Quiet:
         return False
 
     async def _stop(self) -> None:
-        """Stop all machines; check that their processes end and leave nothing open."""
-        for machine in self._cluster.alive:
-            expect(not (lasting := await machine.stop()), f"{lasting} do not stop")
+        """Stop all machines; check that their processes end and leave nothing open.
+
+        They stop together. Otherwise the remaining keepers would take over, and begin work that
+        the former leader had postponed, such as a merge of shards.
+        """
+        for lasting in await gather(Machine.stop, self._cluster.alive):
+            expect(not lasting, f"{lasting} do not stop")
         for machine in self._cluster.alive:
             for process in machine.processes.values():
                 left = "{} connections and {} files".format(*process.left_open)
