@@ -7,6 +7,8 @@ Some objects also get a new seal, as when a master key rotates; that must be inv
 
 from __future__ import annotations
 
+from itertools import count
+
 import trio
 
 from storage.device.transaction import PARTS_GRACE_S
@@ -48,10 +50,14 @@ class Transitions(Activity):
         return run.cluster.shape.has_tiers
 
     async def disturb(self) -> None:
-        """Move random versions to random policies, until cancelled; slowly on long days."""
-        pause_s_max = SLOW_PAUSE_S_MAX if self._run.is_slow else PAUSE_S_MAX
-        while True:
-            await trio.sleep(self._random.random() * pause_s_max)
+        """Move random versions to random policies, until cancelled; slowly on long days.
+
+        A day also counts as long once there were as many transitions as clients' operations. Each
+        one leaves a tier object to clean up, and hundreds of them make a run ten times as costly.
+        """
+        for attempts in count():
+            is_slow = self._run.is_slow or attempts >= self._run.steps // 2
+            await trio.sleep(self._random.random() * (SLOW_PAUSE_S_MAX if is_slow else PAUSE_S_MAX))
             workers = self._cluster.workers
             try:
                 outcome = await workers[self._random.randrange(len(workers))].request(self._move)
