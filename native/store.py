@@ -93,19 +93,28 @@ def _has_known_format(env: Any) -> bool:
     return is_compiled and tuple(env.lib_version()[:2]) == (0, 9)
 
 
-class Ring(NamedTuple):
-    """The voters of a policy's objects in C's form; see `struct store_ring`."""
+class Table(NamedTuple):
+    """The devices of each equal part of all hashes; see `struct store_table`."""
 
     parts: int
     width: int
-    voters: Any
+    devices: Any
 
     @classmethod
-    def of(cls, table: Sequence[Sequence[int]]) -> Ring:
-        """Convert the voters of each equal part of all hashes."""
-        width = max(map(len, table))
-        padded = [one for row in table for one in (*row, *[DEVICES_MAX] * (width - len(row)))]
-        return cls(len(table), width, ffi.new("uint16_t[]", padded))
+    def of(cls, rows: Sequence[Sequence[int]]) -> Table:
+        """Convert one row for each part. A table with too high a number has no devices."""
+        width = max(map(len, rows))
+        if any(number >= DEVICES_MAX for row in set(map(tuple, rows)) for number in row):
+            return cls.of([()])
+        padded = [one for row in rows for one in (*row, *[DEVICES_MAX] * (width - len(row)))]
+        return cls(len(rows), width, ffi.new("uint16_t[]", padded))
+
+
+class Ring(NamedTuple):
+    """The devices of a policy's objects; see `struct store_ring`."""
+
+    voters: Table
+    holders: Table
 
 
 class Channel:

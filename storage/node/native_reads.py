@@ -18,9 +18,10 @@ from atoll.gil import yielding
 from atoll.ticking import rest
 from atoll.world.real import discount_read_ahead
 from native.connection import NativeTls
-from native.store import Reader, Ring
+from native.store import Reader, Ring, Table
 from storage.model.container import ContainerRecord
 from storage.model.object import decode_object
+from storage.model.path import NAME_HASH_SIZE_BYTES
 from storage.model.seal import unpack_body
 from storage.node.native_devices import NativeDevices
 from storage.node.node import Node
@@ -29,6 +30,7 @@ from storage.replica import reads
 from storage.replica.interface import ReplicaFailedError
 from storage.replica.local import LocalReplica
 
+HASHES: Final = 256**NAME_HASH_SIZE_BYTES
 TRIM_INTERVAL_S: Final = 30.0
 THREADS_MAX: Final = 256
 """One for each payload that C can have open. C limits how many of them wait for one disk."""
@@ -108,9 +110,19 @@ class NativeReads:
             await changed.wait()
 
     def _convert_rings(self) -> dict[int, Ring]:
-        placement = self._node.placement
         with yielding():
-            return {one: Ring.of(placement.voters_of_objects(one)) for one in placement.policies}
+            return {policy: self._convert_ring(policy) for policy in self._node.placement.policies}
+
+    def _convert_ring(self, policy: int) -> Ring:
+        placement = self._node.placement
+        voters = placement.voters_of_objects(policy)
+        holders: list[tuple[int, ...]] = [()]
+        if placement.erasure(policy) is not None:
+            hashes = (part * HASHES // len(voters) for part in range(len(voters)))
+            holders = [
+                placement.fragments(policy, one.to_bytes(NAME_HASH_SIZE_BYTES)) for one in hashes
+            ]
+        return Ring(Table.of(voters), Table.of(holders))
 
     async def _trim(self) -> None:
         while True:

@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
 
 from storage.node.enrollment import MAGIC as ENROLLMENT
+from storage.node.read_channels import GREETING as READ_GREETING
 from storage.volume.channels import GREETING
 
 ETH_P_ALL, IPV4, SYN, ACK = 3, 0x0800, 0x02, 0x10
@@ -31,10 +32,11 @@ def connections_between(addresses: Collection[str]) -> Iterator[set[tuple[int, b
         if flags & (SYN | ACK) == SYN:
             opening[flow] = (sequence + 1) % 2**32
         elif data and opening.get(flow) == sequence:
-            if data == GREETING:  # a channel's TLS starts after it
+            rest = data.removeprefix(GREETING).removeprefix(READ_GREETING)
+            if not rest:  # a channel's TLS starts after its greeting
                 opening[flow] = (sequence + len(data)) % 2**32
             elif not data.startswith(ENROLLMENT):
-                seen.add((port, data.removeprefix(GREETING).startswith(CLIENT_HELLO)))
+                seen.add((port, rest.startswith(CLIENT_HELLO)))
 
     def watch() -> None:
         while not stop.is_set():

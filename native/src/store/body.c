@@ -23,28 +23,33 @@ static int choose_copy(struct body *body, const struct reader *reader, const str
         return STORE_UNAVAILABLE;
     add_source(body, reader, lookup->voters[best], 0);
     body->key.fragment = WHOLE_COPY;
-    body->layout = (struct layout){1, 1, body->has_remote ? REMOTE_COPY_BYTES : PIECE_BYTES_MAX, lookup->record.stored_bytes, {0}};
+    body->layout = (struct layout){1, 1, body->has_remote ? REMOTE_COPY_BYTES : PIECE_BYTES_MAX, lookup->record.stored_bytes};
     return STORE_READY;
 }
 
+/* Fragments end up where the ring has them. Until then, Python finds them through the record's map. */
 static int choose_fragments(struct body *body, const struct reader *reader, const struct record *record)
 {
     struct layout *layout = &body->layout;
-    if (!layout_parse(layout, record->fragments, record->stored_bytes))
+    const struct store_ring *ring = cluster_ring(reader->cluster, body->key.object.prefix);
+    if (!ring)
+        return STORE_UNAVAILABLE;
+    if (!layout_parse(layout, record->fragments, record->stored_bytes) || layout->fragment_count != ring->holders.width)
         return STORE_UNSUPPORTED;
+    const uint16_t *devices = table_row(&ring->holders, body->key.object.prefix);
     /* A range within one piece needs only that. Otherwise decoding costs less than asking a slower device. */
     struct stripe stripe = layout_stripe(layout, body->position, body->stop);
     if (stripe.stop == body->stop && stripe.first == stripe.last &&
-        !cluster_choose(reader->cluster, &layout->devices[stripe.first], 1, 0, STORE_PAYLOADS)) {
-        add_source(body, reader, layout->devices[stripe.first], stripe.first);
+        !cluster_choose(reader->cluster, &devices[stripe.first], 1, 0, STORE_PAYLOADS)) {
+        add_source(body, reader, devices[stripe.first], stripe.first);
         return STORE_READY;
     }
     for (uint32_t taken = 0; body->source_count < layout->data_count;) {
-        int best = cluster_choose(reader->cluster, layout->devices, layout->fragment_count, taken, STORE_PAYLOADS);
+        int best = cluster_choose(reader->cluster, devices, layout->fragment_count, taken, STORE_PAYLOADS);
         if (best < 0)
             return STORE_UNAVAILABLE;
         taken |= 1u << best;
-        add_source(body, reader, layout->devices[best], (size_t)best);
+        add_source(body, reader, devices[best], (size_t)best);
     }
     return STORE_READY;
 }

@@ -12,6 +12,20 @@ static inline struct store_device *cluster_device(const struct store_cluster *cl
     return number < cluster->device_count ? &cluster->devices[number] : NULL;
 }
 
+/* Returns the ring of a name's policy, or NULL. That pointer must not be kept either. */
+static inline const struct store_ring *cluster_ring(const struct store_cluster *cluster, const uint8_t *prefix)
+{
+    for (size_t i = 0; i < cluster->ring_count; i++)
+        if (cluster->rings[i].policy == (uint32_t)(prefix[0] << 8 | prefix[1]))
+            return &cluster->rings[i];
+    return NULL;
+}
+
+static inline const uint16_t *table_row(const struct store_table *table, const uint8_t *prefix)
+{
+    return table->devices + ((uint64_t)(prefix[2] << 8 | prefix[3]) * table->parts >> 16) * table->width;
+}
+
 static inline void cluster_call_python(const struct store_cluster *cluster)
 {
     eventfd_write(cluster->attention, 1);

@@ -2,18 +2,14 @@
 #include "store/layout.h"
 #include "kernels/gf256.h"
 
-/* Takes a number of at most 9 digits and the character after it, where 0 means the end. Returns -1 on an error. */
+/* Takes a number of at most 9 digits and the character after it. Returns -1 on an error. */
 static long take_number(struct store_text *text, char end)
 {
     long number = 0;
     size_t at = 0;
     for (; at < text->size && at < 9 && text->data[at] >= '0' && text->data[at] <= '9'; at++)
         number = 10 * number + text->data[at] - '0';
-    if (!at && text->size && *text->data == '-') {
-        number = STORE_NO_DEVICE;
-        at++;
-    }
-    if (!at || (end ? at == text->size || text->data[at++] != end : at != text->size))
+    if (!at || at == text->size || text->data[at++] != end)
         return -1;
     *text = (struct store_text){text->data + at, text->size - at};
     return number;
@@ -28,13 +24,7 @@ int layout_parse(struct layout *layout, struct store_text map, uint64_t size)
         piece_bytes < 1 || piece_bytes % BLOCK_BYTES || piece_bytes > WIRE_DATA_BYTES_MAX ||
         piece_bytes * data_count > SEGMENT_BYTES_MAX)
         return 0;
-    *layout = (struct layout){(size_t)data_count, (size_t)(data_count + parity_count), (uint64_t)piece_bytes, size, {0}};
-    for (size_t i = 0; i < layout->fragment_count; i++) {
-        long device = take_number(&map, i + 1 < layout->fragment_count ? ',' : 0);
-        if (device < 0 || device > STORE_NO_DEVICE)
-            return 0;
-        layout->devices[i] = (uint16_t)device;
-    }
+    *layout = (struct layout){(size_t)data_count, (size_t)(data_count + parity_count), (uint64_t)piece_bytes, size};
     return 1;
 }
 

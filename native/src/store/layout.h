@@ -12,7 +12,6 @@ enum { DATA_COUNT_MAX = CALLS_PER_READ, FRAGMENTS_MAX = 32, SEGMENT_BYTES_MAX = 
 struct layout {
     size_t data_count, fragment_count;
     uint64_t piece_bytes, size;
-    uint16_t devices[FRAGMENTS_MAX]; /* that took the fragments; STORE_NO_DEVICE if none did */
 };
 
 /* What is needed of one segment. */
@@ -24,7 +23,7 @@ struct stripe {
     uint64_t offset;                  /* of the window in a fragment */
 };
 
-/* Parses the map in a record. Returns 0 if it is invalid, or beyond the limits above. */
+/* Parses the map in a record, up to its devices. Returns 0 if it is invalid, or beyond the limits above. */
 int layout_parse(struct layout *layout, struct store_text map, uint64_t size);
 uint64_t layout_fragment_bytes(const struct layout *layout);
 

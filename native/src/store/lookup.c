@@ -4,19 +4,15 @@
 
 _Static_assert((int)STORE_VOTERS_MAX <= (int)CALLS_PER_READ, "each voter may need a call");
 
-static int find_voters(struct lookup *lookup, const struct store_cluster *cluster, uint32_t policy)
+static int find_voters(struct lookup *lookup, const struct store_cluster *cluster)
 {
-    const uint8_t *hash = lookup->key.prefix + 2;
+    const struct store_ring *ring = cluster_ring(cluster, lookup->key.prefix);
     lookup->voter_count = 0;
-    for (size_t i = 0; i < cluster->ring_count; i++) {
-        const struct store_ring *ring = &cluster->rings[i];
-        if (ring->policy != policy || ring->width > STORE_VOTERS_MAX)
-            continue;
-        const uint16_t *voters = ring->voters + ((uint64_t)(hash[0] << 8 | hash[1]) * ring->parts >> 16) * ring->width;
-        for (size_t at = 0; at < ring->width && voters[at] != STORE_NO_DEVICE; at++)
-            lookup->voters[lookup->voter_count++] = voters[at];
-        break;
-    }
+    if (!ring || ring->voters.width > STORE_VOTERS_MAX)
+        return 0;
+    const uint16_t *voters = table_row(&ring->voters, lookup->key.prefix);
+    for (size_t i = 0; i < ring->voters.width && voters[i] != STORE_NO_DEVICE; i++)
+        lookup->voters[lookup->voter_count++] = voters[i];
     return lookup->voter_count != 0;
 }
 
@@ -79,13 +75,13 @@ void lookup_start(struct lookup *lookup, struct reader *reader, const struct pat
     lookup->call_count = lookup->packed_size = 0;
     lookup->has_vote = 0;
     lookup->epoch = reader->cluster->epoch;
-    if (path->size > PATH_BYTES_MAX || version.size > STORE_ID_BYTES)
+    if (path->size > PATH_BYTES_MAX || version.size > STORE_ID_BYTES || policy > UINT16_MAX)
         return;
     lookup->key = (struct object_key){.version_size = (uint8_t)version.size};
     if (version.size)
         memcpy(lookup->key.version, version.data, version.size);
     path_prefix(path, reader->cluster->salt, policy, lookup->key.prefix);
-    lookup->status = find_voters(lookup, reader->cluster, policy) ? ask_voters(lookup, reader) : STORE_UNAVAILABLE;
+    lookup->status = find_voters(lookup, reader->cluster) ? ask_voters(lookup, reader) : STORE_UNAVAILABLE;
 }
 
 static int collect(struct lookup *lookup, struct reader *reader)

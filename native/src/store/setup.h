@@ -42,10 +42,16 @@ struct store_device {
     uint8_t probe[STORE_PREFIX_BYTES];
 };
 
-/* For each of `parts` equal parts of all hashes, `width` voters, padded with STORE_NO_DEVICE. */
+/* For each of `parts` equal parts of all hashes, `width` devices, padded with STORE_NO_DEVICE. */
+struct store_table {
+    uint32_t parts, width;
+    const uint16_t *devices;
+};
+
 struct store_ring {
-    uint32_t policy, parts, width;
-    const uint16_t *voters;
+    uint32_t policy;
+    struct store_table voters;
+    struct store_table holders; /* of the fragments, in their order; its width is 0 for copies */
 };
 
 /* Python owns the arrays, and may replace them between any two calls. */

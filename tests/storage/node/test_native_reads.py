@@ -181,14 +181,16 @@ async def test_a_cold_payload_is_fetched_by_a_thread(member, bucket):
 
 async def test_a_lookup_that_waits_for_the_disk_is_reported(member, bucket):
     index, reported = member.node.devices[0].index, member.node.replicas[0].index_reads.end
+    with index.batch() as batch:  # so that the record is far from the file's mapped beginning
+        for number in range(5000):
+            batch.put(TABLE, b"\0\0" + data_of(16, number), bytes(1000))
     index._environment.remap(2**32)  # so that no page is mapped
     evict(index._environment.file)
     member.native._devices.expire()
     with member.open(bucket, "first"):
         device = member.native._cluster.devices[0]
-        if not device.miss_us:
-            pytest.skip("this disk is too fast to stall anybody")
         assert device.is_cold
+        assert device.miss_us > 100
         reported.reset_mock()
         member.refresh()
     assert (reported.call_count, device.miss_us) == (1, 0)
