@@ -169,12 +169,14 @@ class Reader:
             device.is_usable, device.index, device.channels = 0, ffi.NULL, [ffi.NULL] * len(Traffic)
         self._local.clear()
 
-    def set_local(self, number: int, index: SharedIndex, folder: Path) -> None:
-        """Let C read a device of this node, whose payloads are in `folder`, if that is possible."""
+    def set_local(self, number: int, index: SharedIndex, folder: Path) -> bool:
+        """Let C read a device of this node, with payloads in `folder`; return whether it can."""
         name = os.fsencode(folder)
-        if len(name) <= FOLDER_BYTES_MAX and index.pointer != ffi.NULL:
-            device, text = self.device(number), ffi.new("char[]", name)
-            device.index, device.folder, self._local[number] = index.pointer, text, (index, text)
+        if len(name) > FOLDER_BYTES_MAX or index.pointer == ffi.NULL:
+            return False
+        device, text = self.device(number), ffi.new("char[]", name)
+        device.index, device.folder, self._local[number] = index.pointer, text, (index, text)
+        return True
 
     def set_rings(self, rings: Mapping[int, Ring]) -> None:
         """Replace the rings, by policy."""

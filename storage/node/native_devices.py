@@ -8,6 +8,7 @@ from typing import Any, Final
 import trio
 import xxhash
 
+from atoll.log import get_logger
 from native.store import DEVICES_MAX, Reader, Traffic
 from storage.device.lmdb_index import LmdbIndex
 from storage.model.index import IndexFailedError
@@ -21,6 +22,7 @@ from storage.rpc.remote import RemoteReplica
 UPDATE_S_MIN: Final = 0.1
 UPDATE_S_PER_DEVICE: Final = 0.001
 """The order of devices is updated less often in a large cluster, where that takes longer."""
+log = get_logger()
 
 
 class NativeDevices:
@@ -36,6 +38,7 @@ class NativeDevices:
         self._channels = channels
         self._clock = node.store.world.clock
         self._replicas: dict[int, Replica] = {}
+        self._unreadable: set[int] = set()
         self._update_at_s = -math.inf
         self.local: list[tuple[LocalReplica, Any]] = []
 
@@ -82,7 +85,11 @@ class NativeDevices:
             shared = opened.index.share()
         except IndexFailedError:
             return  # the engine's next read reports it
-        self._reader.set_local(replica.number, shared, opened.folder.payloads.root)
+        if not self._reader.set_local(replica.number, shared, opened.folder.payloads.root):
+            if replica.number not in self._unreadable:
+                log.warning("cannot read a device natively; Python reads it", device=replica.number)
+            self._unreadable.add(replica.number)
+            return
         device = self._reader.device(replica.number)
         device.id = _hash(opened.device_id)
         self.local.append((replica, device))

@@ -10,7 +10,8 @@ import trio
 from native.store import Status
 from storage.model.features import NAMES, READ_CHANNELS
 from storage.model.fragments import file_name, map_of
-from storage.model.object import TABLE, Location, Where, encode_object
+from storage.model.object import FRAGMENTS, TABLE, Location, Where, decode_object, encode_object
+from storage.model.seal import unpack
 from storage.model.versions import SUMMARY, encode_summary, version_key
 from storage.node import read_channels
 from storage.node.peers import Peers
@@ -112,6 +113,18 @@ async def test_any_k_fragments_give_the_payload(tmp_path, count, shape):
             for avoided in combinations(range(count), 2):
                 all_[0].avoided = set(avoided)
                 await check(all_[0], stored.bucket, "name", stored.data)
+
+
+async def test_fragments_are_sought_where_the_ring_has_them(members):
+    """After a ring change, the map in a record names devices that no longer have the fragments."""
+    stored = await Stored.put(members, MIB, "coded")
+    await index_fragments(members, stored.record, stored.name.prefix)
+    fragments = map_of(stored.record)
+    system = {FRAGMENTS: fragments._replace(devices=fragments.devices[::-1]).text()}
+    for member in stored.voters:
+        own = decode_object(stored.key, unpack(TABLE, stored.key, stored.value(member)))
+        overwrite(member, stored.key, encode_object(stored.key, own._replace(system=system)))
+    assert (await stored.outsider.get(stored.bucket, "name"))[1] == stored.data
 
 
 async def test_parts_are_read_from_other_nodes(members):

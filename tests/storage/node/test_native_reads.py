@@ -2,6 +2,7 @@
 
 import os
 from contextlib import closing, nullcontext
+from unittest.mock import Mock
 
 import pytest
 import trio
@@ -9,9 +10,11 @@ import trio
 from native._kernels import ffi
 from native.store import SharedIndex, Status
 from storage.device.index_compaction import Compaction
+from storage.device.lmdb_index import LmdbIndex
 from storage.model.container import VERSIONING
 from storage.model.object import NULL_VERSION, TABLE
 from storage.model.versions import version_key
+from storage.node import native_devices
 from storage.proxy.engine import Attributes, Versioning
 from tests.storage.node.native_nodes import (
     ACCOUNT,
@@ -179,7 +182,9 @@ async def test_a_cold_payload_is_fetched_by_a_thread(member, bucket):
         assert timer.totals()[0] > before
 
 
-async def test_a_lookup_that_waits_for_the_disk_is_reported(member, bucket):
+async def test_a_lookup_that_waits_for_the_disk_is_reported(member, bucket, tmp_path):
+    if not os.major(tmp_path.stat().st_dev):
+        pytest.skip("the temporary folder may have no disk")
     index, reported = member.node.devices[0].index, member.node.replicas[0].index_reads.end
     with index.batch() as batch:  # so that the record is far from the file's mapped beginning
         for number in range(5000):
@@ -248,6 +253,18 @@ async def test_a_download_outlasts_its_object(member, bucket):
             assert first + await read.rest() == data
 
 
+async def test_a_packed_payload_is_pinned_while_it_is_open(member, bucket):
+    record = await member.put(bucket, "name", data_of(MIB))
+    path, offset = await member.node.replicas[0].locate(record.payload_id)
+    with closing(WORLD.disk.open_blocks(path)) as pack:
+        with member.open(bucket, "name") as read:
+            await read.record()
+            read.select()
+            await read.piece()
+            assert pack.is_pinned(offset + MIB - 1, 1)
+        assert not pack.is_pinned(offset, MIB)
+
+
 async def test_readers_beside_writers_get_whole_versions(member, bucket):
     acknowledged, served = dict.fromkeys(SIZES[1:8], 0), []
 
@@ -283,5 +300,10 @@ async def test_python_resumes_a_body(member, bucket):
         assert b"".join([bytes(one) async for one in pieces]) == data[70000:MIB]
 
 
-def test_an_object_that_is_no_environment_is_not_shared():
-    assert SharedIndex(object(), b"\0").pointer == ffi.NULL
+async def test_an_index_that_cannot_be_shared_is_reported_once(member, bucket, monkeypatch):
+    monkeypatch.setattr(LmdbIndex, "share", lambda _: SharedIndex(object(), b"\0"))
+    monkeypatch.setattr(native_devices, "log", log := Mock())
+    for _ in range(2):
+        member.native._devices.expire()
+        assert await member.reason(bucket, "first") is Status.UNAVAILABLE
+    assert log.warning.call_count == 1
