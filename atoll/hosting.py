@@ -16,6 +16,7 @@ from atoll.config import ServerSettings
 from atoll.control.tls import certificates_of, terminate
 from atoll.http import App, Arrival, Limits, OnResponse, Receive, Scope, Send, serve
 from atoll.http.admission import Admission
+from atoll.http.fast_path import FastPath
 from atoll.http.loan import LEND, lend
 from atoll.log import get_logger
 from atoll.roles import RoleContext
@@ -33,6 +34,7 @@ async def host(
     lends: bool = True,
     admission: Admission | None = None,
     arrivals: trio.MemoryReceiveChannel[Arrival] | None = None,
+    fast_path: FastPath | None = None,
 ) -> None:
     """Serve until the role is told to stop, then finish the requests under way.
 
@@ -47,6 +49,7 @@ async def host(
             in a process of its own.
         admission: see `atoll.http.serve`.
         arrivals: see `atoll.http.serve`.
+        fast_path: see `atoll.http.serve`.
 
     Raises:
         RefusedError: the certificate cannot be used.
@@ -59,7 +62,7 @@ async def host(
         body_bytes_max=min(limits.body_bytes_max, body_bytes_max or limits.body_bytes_max),
         stop_timeout_s=min(limits.stop_timeout_s, server.stop_deadline_s),
     )
-    tls = certificates_of(context)
+    tls = certificates_of(context) if fast_path is None else None
     await serve(
         _lending(app) if lends else app,
         sockets,
@@ -72,6 +75,7 @@ async def host(
         terminate=partial(terminate, context.data) if lends and tls else None,
         admission=admission,
         arrivals=arrivals,
+        fast_path=fast_path,
     )
 
 

@@ -2,7 +2,8 @@
 
 `head`, `chunked`, `parser` and `response` implement the protocol without I/O. `transport` and
 `wire` move the bytes. `exchange` handles one request, `connection` the requests of one client, and
-`server` all connections. Nothing in this package depends on the application.
+`server` all connections. `fast_path` lets other code answer some reads. Nothing in this package
+depends on the application.
 """
 
 from atoll.http.asgi import App, Headers, Message, Receive, Scope, Send

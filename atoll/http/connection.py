@@ -33,7 +33,8 @@ class Connection:
     ) -> None:
         self._service = service
         self._transport = transport
-        self._wire = Wire(transport, service.limits)
+        address = "" if client is None else client[0]
+        self._wire = Wire(transport, service.limits, service.fast_path, address)
         self._exchange: Exchange | None = None
         self._scope_base: dict[str, Any] = {
             "type": "http",
@@ -105,6 +106,8 @@ class Connection:
         return Ending.LINGER if self._wire.parser.buffered_bytes else Ending.CLOSE
 
     async def _time_out(self) -> Ending:
+        if self._exchange is None and self._wire.broken:  # by the fast path
+            return Ending.ABORT
         if self._exchange is None and not self._wire.parser.buffered_bytes:
             return Ending.CLOSE
         return await self._refuse(ProtocolError(408, "the client was too slow"))

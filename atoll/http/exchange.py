@@ -179,7 +179,7 @@ class Exchange:
 
     def _can_keep_alive(self) -> bool:
         """Return whether the connection could carry another request after this response."""
-        if not self._request.keep_alive or self._service.stopping or self._service.waiting:
+        if not self._request.keep_alive or self._service.is_closing():
             return False
         # If the client was not told to continue, it may send either its body or its next request,
         # and nobody can tell which (RFC 9110 section 10.1.1). With an empty body there is no doubt,

@@ -17,11 +17,12 @@ from atoll.guest_access import client_address
 from atoll.http.admission import Admission
 from atoll.http.asgi import App
 from atoll.http.connection import Connection
+from atoll.http.fast_path import FastPath
 from atoll.http.lifespan import lifespan
 from atoll.http.limits import Limits
 from atoll.http.poller import Poller
 from atoll.http.service import OnError, OnResponse, Service
-from atoll.http.transport import SocketTransport, TlsTransport
+from atoll.http.transport import Secure, SocketTransport, TlsTransport, Transport
 from atoll.world import World
 from atoll.world.tls import TlsContext, current
 
@@ -64,6 +65,7 @@ async def serve(
     with_lifespan: bool = False,
     admission: Admission | None = None,
     arrivals: trio.MemoryReceiveChannel[Arrival] | None = None,
+    fast_path: FastPath | None = None,
 ) -> None:
     """Serve an ASGI application until `stopping` is set and the requests under way are done.
 
@@ -84,16 +86,20 @@ async def serve(
         with_lifespan: whether the application has an ASGI start-up and shutdown.
         admission: limits the requests in progress; the application must then honour `SHED`.
         arrivals: further connections to serve; closed here when stopping begins.
+        fast_path: answers some reads in place of the application, and brings its own TLS.
 
     Raises:
-        ValueError: `tls` allows less than TLS 1.2.
+        ValueError: `tls` allows less than TLS 1.2, or there is other TLS than the fast path's.
         ApplicationError: the application says that its start-up or shutdown failed.
         OSError: a listening socket was shut down from outside.
     """
     try:
         if tls is not None and current(tls).minimum_version < ssl.TLSVersion.TLSv1_2:
             raise ValueError("the TLS context must refuse what is older than TLS 1.2")
-        service = Service(app, limits or Limits(), world.clock, on_error, on_response, admission)
+        if fast_path is not None and (tls or terminate or arrivals):
+            raise ValueError("a fast path cannot use connections with another's TLS")
+        limits = limits or Limits()
+        service = Service(app, limits, world.clock, on_error, on_response, admission, fast_path)
         server = _Server(service, tls, terminate)
         async with lifespan(app) if with_lifespan else nullcontext() as service.state:
             await server.run(sockets, arrivals, stopping)
@@ -124,6 +130,7 @@ class _Server:
         self._service = service
         self._tls = tls
         self._terminate = terminate
+        self._secure = None if service.fast_path is None else service.fast_path.secure
         self._poller = Poller()
         self._room = trio.Semaphore(service.limits.connections_max)
 
@@ -139,6 +146,8 @@ class _Server:
             sweeping.start_soon(self._poller.run)
             if self._service.admission is not None:
                 sweeping.start_soon(self._service.admission.run)
+            if (fast_path := self._service.fast_path) is not None:
+                sweeping.start_soon(fast_path.run, self._service.limits, self._service.is_closing)
             async with trio.open_nursery() as connections:
                 async with trio.open_nursery() as accepting:
                     for listener in sockets:
@@ -231,9 +240,11 @@ class _Server:
         try:
             with sock:
                 sock.setblocking(False)
-                transport: SocketTransport | None
+                transport: Transport | None
                 if self._terminate is not None:
                     transport = await self._hand_over(sock, self._terminate)
+                elif self._secure is not None:
+                    transport = await self._secure_with(sock, self._secure)
                 elif self._tls is None:
                     transport = SocketTransport(sock, self._service.burst, self._poller)
                 else:
@@ -256,6 +267,12 @@ class _Server:
             return transport
         return None
 
+    async def _secure_with(self, sock: socket.socket, secure: Secure) -> Transport | None:
+        """Have the fast path do the TLS handshake; see `_shake_hands`."""
+        with trio.move_on_after(self._service.limits.tls_handshake_timeout_s), suppress(OSError):
+            return await secure(sock)
+        return None
+
     async def _shake_hands(self, sock: socket.socket, tls: TlsContext) -> SocketTransport | None:
         """Do the TLS handshake; return None if the client fails it or is too slow."""
         plain = trio.SocketStream(trio.socket.from_stdlib_socket(sock))
@@ -266,9 +283,7 @@ class _Server:
                 return TlsTransport(sock, stream)
         return None
 
-    def _connection(
-        self, sock: socket.socket, address: Any, transport: SocketTransport
-    ) -> Connection:
+    def _connection(self, sock: socket.socket, address: Any, transport: Transport) -> Connection:
         local = sock.getsockname()
         unix = sock.family == socket.AF_UNIX
         return Connection(

@@ -10,6 +10,7 @@ from atoll.http.admission import Admission
 from atoll.http.asgi import App, Scope
 from atoll.http.burst import Burst
 from atoll.http.deadlines import Sweeper
+from atoll.http.fast_path import FastPath
 from atoll.http.limits import Limits
 from atoll.http.response import DateLine
 from atoll.world import Clock
@@ -44,6 +45,7 @@ class Service:
         on_error: see `OnError`.
         on_response: see `OnResponse`.
         admission: limits the requests in progress, if given.
+        fast_path: answers some reads in place of the application, if given.
         state: the state that the application's start-up created for its requests, if any.
         stopping: whether connections close after their current request.
         waiting: how many listeners have clients waiting because the connection limit is reached.
@@ -59,6 +61,7 @@ class Service:
     on_error: OnError
     on_response: OnResponse | None = None
     admission: Admission | None = None
+    fast_path: FastPath | None = None
     state: dict[str, Any] | None = None
     stopping: bool = False
     waiting: int = 0
@@ -70,6 +73,10 @@ class Service:
     def __post_init__(self) -> None:
         """Create the objects that are derived from the others."""
         self.date = DateLine(self.clock)
+
+    def is_closing(self) -> bool:
+        """Tell whether connections must close after their current request."""
+        return self.stopping or self.waiting > 0
 
     def stop(self) -> None:
         """Let every connection close after its current request."""

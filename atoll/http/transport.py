@@ -9,11 +9,13 @@ import select
 import socket
 import ssl
 import struct
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Final, Protocol
+from typing import Final, Protocol, TypeAlias
 
 import trio
 
+from atoll.cohort import join
 from atoll.http.burst import Burst
 from atoll.http.poller import Poller
 from atoll.http.response import Parts
@@ -36,9 +38,11 @@ class Transport(Protocol):
 
     Attributes:
         moved_bytes: bytes moved in both directions together.
+        tls_version: the version's number in TLS, such as 0x0304 for TLS 1.3; 0 without TLS.
     """
 
     moved_bytes: int
+    tls_version: int
 
     async def receive(self, bytes_max: int) -> bytes:
         """Return some bytes; empty at the end of the stream. On cancel: nothing was lost."""
@@ -60,6 +64,18 @@ class Transport(Protocol):
     async def lend(self) -> int:
         """Send what waits, and return the socket's descriptor for somebody else to use."""
 
+    def descriptor(self) -> int:
+        """Return the socket's descriptor."""
+
+    def is_flushed(self) -> bool:
+        """Tell whether nothing waits to be sent."""
+
+    def suspend(self) -> None:
+        """Stop watching the socket, which somebody else uses until `resume` is called."""
+
+    def resume(self) -> None:
+        """Watch the socket again."""
+
     def is_ready(self, *, to_send: bool) -> bool:
         """Tell whether bytes could be sent, or received, without waiting for the client."""
 
@@ -76,6 +92,10 @@ class Transport(Protocol):
 
     async def aclose(self) -> None:
         """Close properly. On cancel: the connection is closed all the same."""
+
+
+Secure: TypeAlias = Callable[[socket.socket], Awaitable[Transport]]
+"""Does the server's side of a TLS handshake, or raises OSError."""
 
 
 class SocketTransport:
@@ -230,6 +250,26 @@ class SocketTransport:
         await self._drain()
         self._leave_poller()
         return self._handle
+
+    def descriptor(self) -> int:
+        """Return the socket's descriptor."""
+        return self._handle
+
+    def is_flushed(self) -> bool:
+        """Tell whether no response waits for a burst, or for the client."""
+        return not self._waiting and self._finishing is None
+
+    def suspend(self) -> None:
+        """Keep data that arrives for somebody else from waking the poller."""
+        if self._poller is not None:
+            self._poller.forget(self._handle)
+
+    def resume(self) -> None:
+        """Undo `suspend`."""
+        self._drained = True  # the poller takes what is there already for new data
+        if self._poller is not None:
+            self._poller.add(self._handle)
+            join(1, is_quiet=not self._poller.is_crowded)
 
     def is_ready(self, *, to_send: bool) -> bool:
         """Tell whether the socket is writable, or readable."""

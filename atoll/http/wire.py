@@ -9,6 +9,7 @@ import trio
 
 from atoll.http.deadlines import Patience
 from atoll.http.errors import ClientDisconnectedError, ProtocolError
+from atoll.http.fast_path import FastPath, Takeover
 from atoll.http.head import Request
 from atoll.http.limits import Limits
 from atoll.http.parser import RequestParser
@@ -18,10 +19,15 @@ from atoll.waits import Waiting
 
 _RECEIVE_BYTES: Final = 64 * 1024
 """Size of a read of heads and chunks. It limits pipelined bytes and the work of a decoding step."""
+_READS: Final = (b"GET ", b"HEAD ")
 
 
 class Wire:
     """A transport, the parser of the received bytes, and the client's timeouts.
+
+    Args:
+        fast_path: is offered the reads that arrive while no request is under way.
+        address: of the client, for the fast path's log.
 
     Attributes:
         parser: parses requests from the received bytes.
@@ -33,12 +39,17 @@ class Wire:
     """
 
     __slots__ = (
+        "_address",
+        "_fast_path",
         "_idle_timeout_s",
         "_is_sending",
+        "_is_stopping",
         "_limits",
         "_moved_bytes_seen",
         "_patience",
         "_request_left_s",
+        "_taken_bytes_seen",
+        "_takeover",
         "_transfers",
         "_transport",
         "broken",
@@ -48,7 +59,13 @@ class Wire:
         "scope",
     )
 
-    def __init__(self, transport: Transport, limits: Limits) -> None:
+    def __init__(
+        self,
+        transport: Transport,
+        limits: Limits,
+        fast_path: FastPath | None = None,
+        address: str = "",
+    ) -> None:
         self.parser = RequestParser(limits)
         self.scope = trio.CancelScope()
         self.expired = False
@@ -62,18 +79,32 @@ class Wire:
         self._is_sending = False
         self._moved_bytes_seen = 0
         self._patience = Patience(limits.stall_timeout_s, limits.transfer_bytes_per_s_min)
+        self._fast_path = fast_path
+        self._address = address
+        self._takeover: Takeover | None = None
+        self._taken_bytes_seen = 0
+        self._is_stopping = False
 
     def tick(self, interval_s: float) -> None:
         """Count the time that has passed; cancel the scope if the client is overdue."""
-        moved_bytes = self._transport.moved_bytes
+        moved_bytes = self._transport.moved_bytes - self._moved_bytes_seen
+        self._moved_bytes_seen += moved_bytes
+        is_transferring = self._transfers > 0
+        if self._takeover is not None:
+            progress = self._takeover.progress()
+            moved_bytes += progress.moved_bytes - self._taken_bytes_seen
+            self._taken_bytes_seen = progress.moved_bytes
+            is_transferring = is_transferring or progress.is_sending
+            if progress.is_idle:
+                self._patience.renew()
+            if moved_bytes or not progress.is_idle:
+                self._request_left_s = self._limits.idle_timeout_s + interval_s
         self._request_left_s -= interval_s
         if self._request_left_s < 0 or (
-            self._transfers
-            and not self._patience.wait(interval_s, moved_bytes - self._moved_bytes_seen)
+            is_transferring and not self._patience.wait(interval_s, moved_bytes)
         ):
             self.expired = True
             self.scope.cancel()
-        self._moved_bytes_seen = moved_bytes
 
     def moved_bytes(self) -> int:
         """Return how many bytes were moved in both directions together."""
@@ -90,6 +121,7 @@ class Wire:
 
         Raises:
             ProtocolError: the bytes are not a request that can be served.
+            ClientDisconnectedError: a response of the fast path was cut off.
         """
         parser = self.parser
         limits = self._limits
@@ -106,7 +138,11 @@ class Wire:
                 data = await self._transport.receive(_RECEIVE_BYTES)
                 if not data:
                     break
-                parser.feed(data)
+                takeover = self._offer(data)
+                if takeover is None:
+                    parser.feed(data)
+                elif not await self._await_handback(takeover):
+                    return None
                 request = parser.next_request()
                 if request is not None:
                     return request
@@ -114,6 +150,8 @@ class Wire:
                     self.idle = False
                     self._request_left_s = limits.head_timeout_s
         except OSError:
+            if self.broken:
+                raise
             return None
         finally:
             self.idle = False
@@ -121,6 +159,34 @@ class Wire:
         if parser.buffered_bytes:
             raise ProtocolError(400, "the request ended within its head")
         return None
+
+    def _offer(self, data: bytes) -> Takeover | None:
+        if self._fast_path is None or not self.idle or not data.startswith(_READS):
+            return None
+        if not self._transport.is_flushed():  # responses must keep their order
+            return None
+        return self._fast_path.offer(self._transport, self._address, data)
+
+    async def _await_handback(self, takeover: Takeover) -> bool:
+        """Leave the connection to the fast path; return whether more requests may follow."""
+        self._takeover, self._taken_bytes_seen = takeover, 0
+        self._request_left_s = self._limits.idle_timeout_s
+        self._transport.suspend()
+        try:
+            await takeover.run(self.send)
+        finally:
+            self._takeover = None
+            handback = takeover.close()
+            self._transport.resume()
+            self.parser.feed(handback.unread)
+            self.broken = self.broken or handback.is_broken
+        if self.broken:
+            raise ClientDisconnectedError("a response was cut off")
+        self._patience.renew()
+        self._request_left_s = self._limits.idle_timeout_s
+        if self._is_stopping and not handback.unread:
+            self._transport.stop_receiving()
+        return not handback.is_last
 
     async def next_body(self, connections: int = 1) -> bytes:
         """Wait for the next bytes of the body; return empty bytes if it is complete.
@@ -202,7 +268,10 @@ class Wire:
 
     def stop_if_idle(self) -> None:
         """Accept no new request, unless the client has begun one."""
-        if self.idle:
+        self._is_stopping = True
+        if self._takeover is not None:
+            self._takeover.recall()
+        elif self.idle:
             self._transport.stop_receiving()
 
     async def linger(self) -> None:
