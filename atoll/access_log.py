@@ -41,7 +41,12 @@ def _who(client: str, user: str, method: str) -> str:
 
 
 class AccessLog:
-    """Writes one line per request and its response."""
+    """Writes one line per request and its response. native/src/front/report.c has the same format.
+
+    Attributes:
+        process: see `__init__`.
+        as_json: see `__init__`.
+    """
 
     def __init__(self, sink: Sink, clock: Clock, process: str, *, as_json: bool = True) -> None:
         """Start without waiting lines.
@@ -54,8 +59,9 @@ class AccessLog:
         """
         self._sink = sink
         self._clock = clock
+        self.process = process
+        self.as_json = as_json
         self._process = quoted(process)
-        self._as_json = as_json
         self._lines: list[str] = []
         self._pending = 0
         self._second = -1
@@ -100,7 +106,7 @@ class AccessLog:
         duration_us = int(duration_s * 1_000_000 + 0.5)
         duration_ms = f"{duration_us // 1000}.{_THOUSANDTHS[duration_us % 1000]}"
         waited = self._waited() if duration_s >= SLOW_S else ""
-        if self._as_json:
+        if self.as_json:
             line = (
                 f'{{"time":"{at}","level":"info",'
                 f'"event":"request","process":{self._process},"request_id":{quoted(request_id)},'
@@ -114,15 +120,19 @@ class AccessLog:
                 f"{quoted(target)[1:-1]} {status} {received_bytes}>{sent_bytes} "
                 f"{duration_ms}ms {request_id}{waited}\n"
             )
-        self._lines.append(line)
-        self._pending += len(line)
+        self.add_lines(line)
+
+    def add_lines(self, lines: str) -> None:
+        """Log whole lines that are already in the format of `record`."""
+        self._lines.append(lines)
+        self._pending += len(lines)
         if self._pending >= BLOCK_SIZE_BYTES:
             self.flush()
 
     def _waited(self) -> str:
         pairs = [f"{quoted(place)}:{ms}" for place, ms in longest_waits_ms().items()]
         waits = "{" + ",".join(pairs) + "}"  # under overload, every request is slow
-        return f',"waited_ms":{waits}' if self._as_json else f" waited_ms={waits}"
+        return f',"waited_ms":{waits}' if self.as_json else f" waited_ms={waits}"
 
     def record_response(
         self,

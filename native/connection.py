@@ -62,6 +62,14 @@ def plain_connection(descriptor: int) -> Any:
     return ffi.gc(pointer, lib.connection_free)
 
 
+def connection_error(pointer: Any) -> ConnectionError:
+    """Return the exception for a native call that found a connection closed or failed."""
+    reason = lib.connection_error(pointer)
+    return ConnectionResetError(
+        "the peer closed the connection" if reason == ffi.NULL else _text(reason)
+    )
+
+
 class NativeStream:
     """Implements `atoll.world.Stream`. One task may send while another one receives.
 
@@ -172,10 +180,7 @@ class NativeStream:
 
     def error(self) -> ConnectionError:
         """Return the exception for a native call that found the connection closed or failed."""
-        reason = lib.connection_error(self.pointer)
-        return ConnectionResetError(
-            "the peer closed the connection" if reason == ffi.NULL else _text(reason)
-        )
+        return connection_error(self.pointer)
 
     async def aclose(self) -> None:
         """Close at once."""

@@ -13,6 +13,13 @@ REQUESTS = Metric(
 REQUESTS_SHED = Metric(
     "atoll_requests_shed_total", "counter", "Requests refused with 503 because of overload."
 )
+NATIVE_READS = Metric(
+    "atoll_native_reads_total",
+    "counter",
+    "GETs and HEADs that were offered to the native front. The outcome is `served`, `resumed` if "
+    "Python had to finish the body, or the reason why Python handled the request instead.",
+    ("outcome",),
+)
 REQUEST_SECONDS = Metric(
     "atoll_request_seconds",
     "histogram",
@@ -317,6 +324,7 @@ METRICS = (
     TRASH_RESTORES,
     REQUESTS,
     REQUESTS_SHED,
+    NATIVE_READS,
     REQUEST_SECONDS,
     RECEIVED_BYTES,
     SENT_BYTES,

@@ -2,8 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from storage.metrics import OTHER_OPERATION
-from storage.model.activity import BUCKET_RATES, FIELDS, OPERATION_RATES, Activity, count_request
+from storage.model.activity import (
+    BUCKET_RATES,
+    FIELDS,
+    HISTOGRAM,
+    OPERATION_RATES,
+    SENT,
+    Activity,
+    count_request,
+)
 
 
 class Traffic:
@@ -35,6 +45,13 @@ class Traffic:
         count_request(self._operations.row(operation), status, sent, received, duration_s)
         if bucket:
             count_request(self._buckets.row(bucket), status, sent, received, duration_s)
+
+    def merge(self, histogram: Sequence[int], sent: int, operation: str, bucket: str) -> None:
+        """Count many successful reads, given the histogram of their durations."""
+        for row in (self._totals, self._operations.row(operation), self._buckets.row(bucket)):
+            row[SENT] += sent
+            for position, count in enumerate(histogram, HISTOGRAM):
+                row[position] += count
 
     def report(self) -> dict[str, object]:
         """Return the totals for the worker's status."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 from atoll.invariant import invariant
@@ -67,13 +67,21 @@ class Histogram:
             value: in the metric's unit.
             labels: values of the metric's labels.
         """
-        series = self.series.get(labels)
-        if series is None:
-            if len(self.series) >= LABEL_SETS_MAX:
-                labels = (OTHER,) * len(labels)
-            series = self.series.setdefault(labels, [0.0] * (len(self._bounds) + 2))
+        series = self.series.get(labels) or self._add_series(labels)
         series[bisect_left(self._bounds, value)] += 1
         series[-1] += value
+
+    def merge(self, counts: Sequence[int], total: float, *labels: str) -> None:
+        """Count many values, given the count for each bucket and the values' sum."""
+        series = self.series.get(labels) or self._add_series(labels)
+        for bucket, count in enumerate(counts):
+            series[bucket] += count
+        series[-1] += total
+
+    def _add_series(self, labels: Labels) -> list[float]:
+        if len(self.series) >= LABEL_SETS_MAX:
+            labels = (OTHER,) * len(labels)
+        return self.series.setdefault(labels, [0.0] * (len(self._bounds) + 2))
 
 
 class Metrics:

@@ -16,3 +16,4 @@
 #include "volume/round.h"
 #include "store/store.h"
 #include "store/setup.h"
+#include "front/front.h"

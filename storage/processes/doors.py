@@ -64,6 +64,7 @@ from storage.s3.grants.rules import GrantRules
 from storage.s3.iam.app import IamApp
 from storage.s3.iam.principals import Principals
 from storage.s3.iam.store import DirectoryStore
+from storage.s3.ids import RequestIds
 from storage.s3.provision_settings import ProvisionSettings
 from storage.s3.provisioning import provide_buckets
 from storage.s3.settings import S3Settings
@@ -86,6 +87,7 @@ class Doors:
 
     Attributes:
         app: the application that answers new requests.
+        ids: creates the ids of S3's responses.
         grants: gives grants by the same users and settings.
     """
 
@@ -109,6 +111,7 @@ class Doors:
         self._context = context
         self._node = node
         self._usage = usage
+        self.ids = RequestIds(context.world)
         self._inherited: list[credentials.Credential] = []
         self._inherited_id = b""
         self._guard = SiteGuard(node.store)
@@ -178,7 +181,13 @@ class Doors:
 
     def _open(self) -> tuple[App, S3App, User | None, Tenants]:
         return _open(
-            self._context, self._node, self._others, self._inherited, self._rate_limits, self._usage
+            self._context,
+            self._node,
+            self._others,
+            self._inherited,
+            self._rate_limits,
+            self._usage,
+            self.ids,
         )
 
 
@@ -189,12 +198,12 @@ def _open(
     from_other_sites: Sequence[credentials.Credential],
     rate_limits: RateLimits | None,
     usage: KeyUsage | None,
+    ids: RequestIds,
 ) -> tuple[App, S3App, User | None, Tenants]:
     """Read the files; return the application, its S3 part, the first user, and the tenants."""
     world, config = context.world, context.config
     swift_settings, s3_settings = _api_settings(config)
-    secret = node.secret
-    site = Site.of(node).with_fixed_users()
+    secret, site = node.secret, Site.of(node).with_fixed_users()
     inherited = credentials.Inherited(site, from_other_sites, sources)
     users, others = inherited.users, [inherited, *sources] if from_other_sites else sources
     suspended = Suspensions(others, users.values())
@@ -204,14 +213,13 @@ def _open(
     node.store.keys = keyring
     node.store.imports = FallThrough(node.store, keyring, secret)
     configurations = Configurations(node.store)
-    veto = Veto(configurations, s3_settings)
     tokens = Authenticators([fixed, *others])
     swift = SwiftApp(
         node.store,
         tokens,
         swift_settings,
         world,
-        veto,
+        Veto(configurations, s3_settings),
         _local_view(context, node),
         rate_limits,
         EncryptionByDefault(configurations, keyring, world),
@@ -234,6 +242,7 @@ def _open(
         read_only=ReadOnly(swift_settings) if ReadOnly.is_set(swift_settings) else None,
         stopping=context.stopping,
         epochs=node.epochs,
+        ids=ids,
     )
     first = next(iter(users.values()), None)
     cluster = ClusterView(node, ask_supervisor(world, DataFolder(context.data)))

@@ -23,6 +23,8 @@ from storage.minio.app import PREFIX as MINIO_PREFIX
 from storage.model.timestamp import HybridClock
 from storage.s3.control import ACCOUNT_HEADER
 from storage.s3.control import PREFIX as CONTROL_PREFIX
+from storage.swift.operator.view import ENDPOINTS_PATH, RECON_PATH
+from storage.swift.web.crossdomain import PATH as CROSS_DOMAIN
 
 METRICS_PATH: Final = b"/-/metrics"
 HEALTH_PATH: Final = b"/healthcheck"
@@ -40,6 +42,11 @@ _PREFIXES: Final = (
 )
 """All but S3's, in one tuple, so that S3's requests are tested once."""
 _SWIFT_PATHS: Final = frozenset((b"/v1", b"/v1.0", b"/auth/v1.0", b"/info", HEALTH_PATH))
+RESERVED_SEGMENTS: Final = frozenset(
+    path.split(b"/")[1]
+    for path in (*_PREFIXES, *_SWIFT_PATHS, METRICS_PATH, CROSS_DOMAIN, ENDPOINTS_PATH, RECON_PATH)
+)
+"""A path with any other first segment is S3's, unless its host or headers say otherwise."""
 _S3_SCHEMES: Final = (b"AWS ", b"AWS4-")
 _ACTION_TYPES: Final = (b"application/x-www-form-urlencoded", b"application/x-amz-json-")
 _S3_PARAMETERS: Final = (b"X-Amz-Signature=", b"AWSAccessKeyId=")

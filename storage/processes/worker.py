@@ -34,6 +34,7 @@ from atoll.status import MEASURES
 from atoll.world import Listener, Stream, wall_s
 from atoll.world.direct import DirectDisk
 from atoll.world.real import SocketListener
+from native.front import STATUSES, Tally
 from storage.administration.calls import administration_handlers
 from storage.auth.audit import TRAIL, AuditTrail
 from storage.auth.key_usage import SERVICE as KEY_USAGE
@@ -55,6 +56,7 @@ from storage.metrics import (
     REQUESTS_SHED,
     SENT_BYTES,
 )
+from storage.model.container import ContainerRecord
 from storage.node.enrollment import serve_enrollment
 from storage.node.key_delivery import delivery_handlers
 from storage.node.measures import latency_measures
@@ -66,6 +68,7 @@ from storage.placement.epochs import Epochs
 from storage.processes.doors import Doors
 from storage.processes.feature_duty import survey
 from storage.processes.front import is_monitoring
+from storage.processes.native_front.opening import NativeFront, open_native_front
 from storage.proxy.engine import Engine
 from storage.proxy.registers.reachable import for_reader
 from storage.rpc.server import RpcServer
@@ -109,6 +112,7 @@ async def main(context: RoleContext) -> None:
         served = ServedRequests(node.store, f"{node.identity.node_id}-{context.index}")
         admission = Admission(is_monitoring, identify=doors.tenant_of)
         observer = _Observer(context, access_logs, served, node, usage, admission, doors.grants)
+        native = observer.native = open_native_front(context, node, doors.ids, observer.access_log)
         context.status = observer.status
         context.status_pause = node.follower.shorten
         async with trio.open_nursery() as nursery:
@@ -121,8 +125,10 @@ async def main(context: RoleContext) -> None:
                 nursery.start_soon(trail.run)
             if usage is not None:
                 nursery.start_soon(usage.run)
+            if native is not None:
+                nursery.start_soon(native.run, doors.grants)
             for listener in node_listeners:
-                nursery.start_soon(_serve_nodes, context, node, listener)
+                nursery.start_soon(_serve_nodes, context, node, listener, native)
             await node.peers.meet_all()
             await nursery.start(serve_jobs, site, context.name)
             await nursery.start(doors.follow_site)
@@ -135,6 +141,7 @@ async def main(context: RoleContext) -> None:
                 on_response=observer.on_response,
                 lends=False,
                 admission=admission,
+                fast_path=None if native is None else native.fast_path,
             )
             await trail.flush(LAST_AUDIT_S)
             if usage is not None:
@@ -201,9 +208,12 @@ def _site(context: RoleContext, node: Node) -> Site:
     return Site(context.config, context.data, context.world, Accounts(engine, epochs=node.epochs))
 
 
-async def _serve_nodes(context: RoleContext, node: Node, listener: Listener) -> None:
+async def _serve_nodes(
+    context: RoleContext, node: Node, listener: Listener, native: NativeFront | None
+) -> None:
     """Serve this node's devices to the other nodes."""
-    await node_server(context, node, RpcSettings()).serve(listener, context.stopping)
+    channels = None if native is None else native.channels
+    await node_server(context, node, RpcSettings(), channels).serve(listener, context.stopping)
 
 
 def node_server(
@@ -262,9 +272,13 @@ class _Observer:
         self._sent_bytes = 0
         self._admission = admission
         self.access_log = open_access_log(context.world.clock, context.name)
+        self.native: NativeFront | None = None
 
     def status(self) -> Mapping[str, object]:
         """Pass the counts to the metrics, return them for `atoll status`; runs once a second."""
+        if self.native is not None:
+            for bucket, tally in self.native.collect():
+                self._count_native(bucket, tally)
         if self._is_counting:
             for (method, status), count in self._answered.items():
                 self._requests[method, str(status)] = count
@@ -285,6 +299,19 @@ class _Observer:
             "clock_ahead_s": self._clock.drift_ms / 1000,
             "timestamps_ahead_s": self._clock.ahead_ms / 1000,
         }
+
+    def _count_native(self, bucket: ContainerRecord, tally: Tally) -> None:
+        """Count what `on_response` would have counted. The native front has logged it already."""
+        method, sent = tally.method, tally.sent_bytes
+        operation = f"{method.title()}Object"
+        for status, count in zip(STATUSES, tally.statuses, strict=True):
+            if count:
+                self._answered[method, status] = self._answered.get((method, status), 0) + count
+        self._sent_bytes += sent
+        self._traffic.merge(tally.histogram, sent, operation, bucket.name)
+        if self._is_counting:
+            self._seconds.merge(tally.histogram, tally.duration_s, method, operation)
+        self._served.count(bucket.account, 0, sent, sum(tally.statuses))
 
     def on_response(
         self, scope: Scope, status: int, sent: int, received: int, duration_s: float

@@ -94,6 +94,7 @@ class S3App:
         rate_limits: the limits of the node, if there are any.
         stopping: set when the process stops.
         epochs: those of the process.
+        ids: those of the process.
 
     Attributes:
         services: what the handlers work with.
@@ -118,8 +119,9 @@ class S3App:
         accepts_any_class: bool = False,
         stopping: trio.Event | None = None,
         epochs: Epochs | None = None,
+        ids: RequestIds | None = None,
     ) -> None:
-        self._ids = RequestIds(world)
+        self._ids = RequestIds(world) if ids is None else ids
         sessions = sessions or NoSessions()
         self._authentication = Authentication(keys, sessions, settings, world.clock, tokens)
         self._names = BucketNames(engine)

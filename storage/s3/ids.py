@@ -24,13 +24,18 @@ class RequestIds:
     """
 
     def __init__(self, world: World) -> None:
-        self._prefix = world.random.randbytes(_PREFIX_BYTES).hex().upper()
+        self._random = world.random
+        self._prefix = self.draw_prefix()
         self._count = 0
         self.host_id = b64encode(world.random.randbytes(_HOST_ID_BYTES)).decode("ascii")
         self.headers = (
             (b"x-amz-id-2", self.host_id.encode("ascii")),
             (b"Server", b"Atoll"),
         )
+
+    def draw_prefix(self) -> str:
+        """Return a new first half for ids; the second half is a counter."""
+        return self._random.randbytes(_PREFIX_BYTES).hex().upper()
 
     def draw(self) -> str:
         """Return a new id: 16 hexadecimal digits in upper case."""

@@ -102,6 +102,11 @@ class S3Settings:
         "proxy's headers. CDK's buckets deny all other plain HTTP.",
     )
     signature_v2: bool = setting(True, "Whether Signature Version 2 is accepted.")
+    native_reads: bool = setting(
+        False,
+        "Whether workers answer common GETs and HEADs of objects in C, which takes much less CPU "
+        "time. The responses are the same either way.",
+    )
     object_size_bytes_max: int = setting(
         5 * 2**30, "Largest object or part that one request may store.", low=1, high=2**44
     )

@@ -125,6 +125,7 @@ BANS = (
             "atoll/hosting.py",
             "atoll/http/server.py",
             "atoll/http/transport.py",
+            "native/https.py",  # a transport of the HTTP server
             "net/agent/metadata_proxy.py",
             "net/agent/metadata_sockets.py",
             "net/agent/kernel/*.py",

@@ -191,6 +191,20 @@ int64_t connection_send(struct connection *connection, const void *data, size_t 
     return (int64_t)sent;
 }
 
+int connection_tls_version(const struct connection *connection)
+{
+    return connection->tls ? SSL_version(connection->tls) : 0;
+}
+
+int connection_end_tls(struct connection *connection)
+{
+    if (connection->has_failed || !connection->tls || connection->encrypted)
+        return -1;
+    if (!(SSL_get_shutdown(connection->tls) & SSL_SENT_SHUTDOWN) && SSL_shutdown(connection->tls) < 0)
+        return fail(connection, tls_take_error());
+    return send_records(connection, 0);
+}
+
 int connection_has_input(const struct connection *connection)
 {
     SSL *tls = connection->tls;

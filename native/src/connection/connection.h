@@ -18,6 +18,12 @@ struct ssl_ctx_st;
  */
 struct ssl_ctx_st *tls_context_new(const char *certificate, const char *key, const char *authority,
                                    const char **error);
+
+/*
+ * Adapts a context without an authority to clients of HTTPS: it offers HTTP/1.1 by ALPN, resumes
+ * sessions, and allows these ciphers for TLS 1.2. Returns 0 on failure.
+ */
+int tls_context_serve_https(struct ssl_ctx_st *context, const char *ciphers);
 void tls_context_free(struct ssl_ctx_st *context);
 
 /* Returns the reason of OpenSSL's first error, and clears the queue, which Python may share. */
@@ -50,6 +56,12 @@ int connection_handshake(struct connection *connection, struct ssl_ctx_st *conte
 int64_t connection_send(struct connection *connection, const void *data, size_t length);
 int64_t connection_receive(struct connection *connection, void *data, size_t capacity);
 int64_t connection_peek(struct connection *connection, void *data, size_t capacity);
+
+/* Returns the version's number, such as 0x0304 for TLS 1.3; 0 without TLS. */
+int connection_tls_version(const struct connection *connection);
+
+/* Sends close_notify, as HTTPS wants it. Returns 1 when that is done; otherwise as connection_send. */
+int connection_end_tls(struct connection *connection);
 
 /* Whether there is input that polling the socket would not report. */
 int connection_has_input(const struct connection *connection);

@@ -48,6 +48,26 @@ SSL_CTX *tls_context_new(const char *certificate, const char *key, const char *a
     return NULL;
 }
 
+static int select_http(SSL *tls, const unsigned char **selected, unsigned char *size, const unsigned char *offered,
+                       unsigned offered_size, void *unused)
+{
+    static const unsigned char HTTP[] = "\x08http/1.1";
+    (void)tls, (void)unused;
+    int result = SSL_select_next_proto((unsigned char **)selected, size, HTTP, sizeof HTTP - 1, offered, offered_size);
+    return result == OPENSSL_NPN_NEGOTIATED ? SSL_TLSEXT_ERR_OK : SSL_TLSEXT_ERR_NOACK;
+}
+
+int tls_context_serve_https(SSL_CTX *context, const char *ciphers)
+{
+    SSL_CTX_set_alpn_select_cb(context, select_http, NULL);
+    SSL_CTX_clear_options(context, SSL_OP_NO_TICKET);
+    SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_SERVER);
+    SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS); /* most clients are idle most of the time */
+    int is_done = SSL_CTX_set_num_tickets(context, 2) && SSL_CTX_set_cipher_list(context, ciphers);
+    ERR_clear_error();
+    return is_done;
+}
+
 void tls_context_free(SSL_CTX *context)
 {
     SSL_CTX_free(context);

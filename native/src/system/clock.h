@@ -1,4 +1,4 @@
-/* The monotonic clock. */
+/* The monotonic clock, and the time since 1970. */
 #ifndef ATOLL_CLOCK_H
 #define ATOLL_CLOCK_H
 
@@ -9,6 +9,13 @@ static inline int64_t now_us(void)
 {
     struct timespec now;
     clock_gettime(CLOCK_MONOTONIC, &now);
+    return now.tv_sec * 1000000 + now.tv_nsec / 1000;
+}
+
+static inline int64_t wall_us(void)
+{
+    struct timespec now;
+    clock_gettime(CLOCK_REALTIME, &now);
     return now.tv_sec * 1000000 + now.tv_nsec / 1000;
 }
 

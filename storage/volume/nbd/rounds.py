@@ -14,11 +14,11 @@ from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import Final
 
 import trio
-from trio._core._run import GLOBAL_RUN_CONTEXT
 
+from atoll.event_loop import loop_descriptor
 from atoll.ticking import note_activity
 from atoll.world.write_steps import WRITE_STEPS
 from native.connection import NativeStream
@@ -138,7 +138,7 @@ class Rounds:
 
     async def _run(self) -> None:
         with select.epoll() as interrupt:
-            interrupt.register(_loop_descriptor(), select.EPOLLIN)
+            interrupt.register(loop_descriptor(), select.EPOLLIN)
             self._interrupt = interrupt
             try:
                 while True:
@@ -197,9 +197,3 @@ class Rounds:
                 if size_bytes < BUSY_BYTES_MIN and not member.is_busy:
                     self._quiet_volume, self._sliced_until_s = member.volume, now_s + SLICED_S
                 member.is_busy = size_bytes >= BUSY_BYTES_MIN
-
-
-def _loop_descriptor() -> int:
-    """Return a descriptor that is readable while the event loop has I/O to handle."""
-    manager: Any = GLOBAL_RUN_CONTEXT.runner.io_manager
-    return int(manager._epoll.fileno())

@@ -1,0 +1,134 @@
+"""Lends the HTTP server's connections to the native front, and gives the front its turns."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Awaitable, Callable
+from contextlib import aclosing
+from typing import Protocol
+
+import trio
+
+from atoll.event_loop import has_scheduled_tasks, loop_descriptor
+from atoll.http import Limits
+from atoll.http.fast_path import Handback, Progress
+from atoll.http.response import Parts
+from atoll.http.transport import Secure, Transport
+from atoll.invariant import invariant
+from atoll.ticking import note_activity
+from native.front import HEADERS_MAX, Front, State
+from native.https import HttpsTransport
+from storage.model.container import ContainerRecord
+from storage.processes.native_front.table import NativeGrants
+
+
+class Reader(Protocol):
+    """The Python side of the store that a front reads."""
+
+    def refresh(self) -> None:
+        """Bring the native store's view of rings and devices up to date."""
+
+    def resume(
+        self, container: ContainerRecord, record: bytes, start: int, stop: int
+    ) -> AsyncGenerator[bytes | memoryview]:
+        """Yield the bytes of an object that the native store has failed to read."""
+
+
+class NativeFastPath:
+    """Implements `atoll.http.fast_path.FastPath`.
+
+    Attributes:
+        secure: returns connections with `native.https`; None without TLS.
+    """
+
+    def __init__(
+        self, front: Front, reader: Reader, grants: NativeGrants, secure: Secure | None
+    ) -> None:
+        self.secure = secure
+        self._front = front
+        self._reader = reader
+        self._grants = grants
+        self._is_closing: Callable[[], bool] = lambda: True
+        self._waiting: dict[int, trio.Event] = {}
+
+    async def run(self, limits: Limits, is_closing: Callable[[], bool]) -> None:
+        """Give the front a turn whenever it has work. On cancel: its connections stand still."""
+        front, interrupt = self._front, loop_descriptor()
+        self._is_closing = is_closing
+        if limits.header_count_max >= HEADERS_MAX:
+            # A head that is within the smallest of these limits is within all of them.
+            lines = limits.request_line_bytes_max, limits.header_line_bytes_max
+            front.limit_heads(min(limits.header_bytes_max, *lines))
+        while True:
+            await trio.lowlevel.wait_readable(front.descriptor)
+            self._reader.refresh()
+            served = front.served
+            for socket in front.turn(-1 if has_scheduled_tasks() else interrupt, is_closing()):
+                self._waiting[socket].set()
+            if front.served != served:
+                note_activity()
+
+    def offer(self, transport: Transport, address: str, received: bytes) -> _Loan | None:
+        """Take a connection, unless the front declines its first request at once."""
+        socket = transport.descriptor()
+        tls = transport.pointer if isinstance(transport, HttpsTransport) else None
+        self._reader.refresh()
+        if not self._front.lend(socket, tls, address, received, self._is_closing()):
+            return None
+        note_activity()
+        return _Loan(socket, self._front, self._waiting, self._reader, self._grants)
+
+
+class _Loan:
+    """Implements `atoll.http.fast_path.Takeover`.
+
+    Args:
+        waiting: by descriptor, the events that the front's turns set when it returns a connection.
+    """
+
+    def __init__(
+        self,
+        socket: int,
+        front: Front,
+        waiting: dict[int, trio.Event],
+        reader: Reader,
+        grants: NativeGrants,
+    ) -> None:
+        self._socket = socket
+        self._front = front
+        self._waiting = waiting
+        self._reader = reader
+        self._grants = grants
+        self._resumed_bytes = 0
+        self._returned = waiting[socket] = trio.Event()
+
+    async def run(self, send: Callable[[Parts], Awaitable[None]]) -> None:
+        """Wait for the connection's return, and finish a body that the front could not read."""
+        if self._front.state(self._socket) < State.RETURNED:
+            await self._returned.wait()
+        if self._front.state(self._socket) != State.STALLED:
+            return
+        grant, record, start, stop = self._front.rest(self._socket)
+        reading = self._reader.resume(self._grants.container_of(grant), record, start, stop)
+        async with aclosing(reading) as pieces:
+            async for piece in pieces:
+                fits = len(piece) <= stop - start - self._resumed_bytes
+                invariant(fits, "a body is not longer than its head declares")
+                await send([piece])
+                self._resumed_bytes += len(piece)
+
+    def progress(self) -> Progress:
+        """Return the connection's state."""
+        state = self._front.state(self._socket)
+        moved_bytes = self._front.moved_bytes(self._socket)
+        return Progress(moved_bytes, state == State.IDLE, state == State.SENDING)
+
+    def recall(self) -> None:
+        """Make `run` return once no request is in progress."""
+        if self._front.recall(self._socket) >= State.RETURNED:
+            self._returned.set()
+
+    def close(self) -> Handback:
+        """Take the connection from the front at once."""
+        del self._waiting[self._socket]
+        unread, state = self._front.release(self._socket, self._resumed_bytes)
+        return Handback(unread, state == State.CLOSED, state == State.BROKEN)
