@@ -15,6 +15,7 @@ from atoll.control.chassis import Chassis
 from atoll.control.commit_log import ActiveLog
 from atoll.control.location import SERVICE, Home, LocationRecords, write_home
 from atoll.data_folder import DataFolder
+from atoll.failures import ConflictError
 from atoll.log import get_logger
 from atoll.reconciler import Report
 from atoll.roles import RoleContext
@@ -43,6 +44,7 @@ class BackupDuty:
         days: how long copies are kept.
         leave: called with the new home when another node has taken over the services.
         commit_log: while it is on, the copies are its checkpoints.
+        has_several_nodes: whether another node could restore the tables, and store copies.
     """
 
     def __init__(
@@ -56,6 +58,7 @@ class BackupDuty:
         days: int,
         leave: Callable[[Home], Awaitable[None]],
         commit_log: ActiveLog | None = None,
+        has_several_nodes: Callable[[], Awaitable[bool]] | None = None,
     ) -> None:
         self._world = world
         self._data = data
@@ -66,6 +69,7 @@ class BackupDuty:
         self._days = days
         self._leave = leave
         self._commit_log = commit_log
+        self._has_several_nodes = has_several_nodes
         self._copied: tuple[tuple[int, int], ...] = ()
         self._begins_at = trio.current_time() + START_DELAY_S
 
@@ -100,9 +104,16 @@ class BackupDuty:
         with staging(self._world.disk, self._data / FOLDER) as folder:
             time_ms = wall_ms(self._world.clock)
             await self._world.threads.run(take_snapshot, files, folder)
-            copy = await self._repository.put(folder, self._here.epoch, self._days, time_ms)
+            copy = await self._repository.put(
+                folder, self._here.epoch, self._days, time_ms, self._confirm_alone
+            )
         self._copied = state
         return {"files": len(copy.files), "pieces": len(copy.pieces)}
+
+    async def _confirm_alone(self) -> None:
+        """Refuse deletions once a node has joined, because only the commit log fences them then."""
+        if self._has_several_nodes and await self._has_several_nodes():
+            raise ConflictError("Old copies of the tables are kept until the commit log starts.")
 
     async def _is_stray(self) -> bool:
         """Return whether the store has copies of other tables than these."""
@@ -132,6 +143,7 @@ def copy_tables(context: RoleContext, chassis: Chassis, url: str) -> None:
         settings.copy_days,
         partial(_leave, world, data),
         chassis.commit_log,
+        chassis.store.has_several_nodes,
     )
     chassis.duties.add("copies", duty.run_once, interval_s=settings.copy_interval_s)
 

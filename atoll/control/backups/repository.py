@@ -102,17 +102,25 @@ class Repository:
             raise ValueError(f"the copy {name} was made by another version of Atoll")
         return Copy(**fields)
 
-    async def put(self, folder: Path, epoch: int, days: int, time_ms: int = 0) -> Copy:
+    async def put(
+        self,
+        folder: Path,
+        epoch: int,
+        days: int,
+        time_ms: int = 0,
+        confirm: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint,
+    ) -> Copy:
         """Store a copy of the files in a folder, and delete copies that are no longer needed.
 
         Args:
             folder: contains the files.
             epoch: the epoch of the services.
             days: how long copies are kept.
+            confirm: see `thin`.
         """
         names = await self.names()
         copy = await self.add(folder, epoch, names[-1] if names else None, time_ms)
-        await self.thin(copy, days, trio.lowlevel.checkpoint)
+        await self.thin(copy, days, confirm)
         return copy
 
     async def add(self, folder: Path, epoch: int, base: str | None, time_ms: int = 0) -> Copy:

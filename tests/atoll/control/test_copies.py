@@ -14,7 +14,7 @@ from atoll.control.backups.duty import BackupDuty
 from atoll.control.backups.repository import COPIES, PIECE_SIZE_BYTES, PIECES, Repository
 from atoll.control.backups.retention import DAY_S, HOUR_S, superfluous
 from atoll.control.location import Home, LocationRecords
-from atoll.failures import NotFoundError
+from atoll.failures import ConflictError, NotFoundError
 from atoll.object_store import OpenObject, StoredObject
 from atoll.sealer import UnsealError
 from atoll.sql.snapshot import fingerprint, take_snapshot
@@ -192,6 +192,34 @@ async def test_the_duty_copies_changes_and_leaves_when_it_is_superseded(
     await homes.announce(there)
     await copying.run_once()
     assert left == [there]
+
+
+async def test_a_stalled_lone_node_spares_the_pieces_of_a_node_that_has_joined(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, autojump_clock: trio.testing.MockClock
+) -> None:
+    (file,) = make_files(tmp_path / "sql", "a.sqlite")
+    (other,) = make_files(tmp_path / "other", "a.sqlite")
+    fill(other, 10)
+    account, world, restored = MemoryAccount(), real_world(), []
+    repository, real_list = Repository(account, SECRET, world), account.list
+
+    async def list_late(container, **options):
+        if container == PIECES and not restored:
+            restored.append(await Repository(account, SECRET, world).add(other.parent, 2, None))
+        return await real_list(container, **options)
+
+    async def has_several_nodes():
+        return bool(restored)
+
+    await repository.add(file.parent, 1, None, time_ms=1)
+    monkeypatch.setattr(account, "list", list_late)
+    homes, here = LocationRecords(account), Home(1, "http://here:5000")
+    duty = BackupDuty(
+        world, tmp_path, repository, homes, here, False, 30, None, None, has_several_nodes
+    )
+    with pytest.raises(ConflictError):
+        await duty.run_once()
+    assert all((PIECES, piece) in account.objects for piece in restored[0].pieces)
 
 
 def test_nothing_changes_unnoticed(tmp_path: Path) -> None:
