@@ -44,6 +44,7 @@ class StoredObject:
         modified_s: when, in seconds since 1970.
         metadata: lower-case name → value; empty in listings.
         sha256: in hexadecimal, only from a write `with_sha256`; beside the MD5 it costs little.
+        write_id: differs for each write, even of the same bytes; empty in listings.
     """
 
     name: str
@@ -53,6 +54,7 @@ class StoredObject:
     modified_s: float
     metadata: Mapping[str, str] = field(default_factory=dict)
     sha256: str = ""
+    write_id: str = field(default="", compare=False)
 
 
 Condition: TypeAlias = Callable[[StoredObject | None], bool]
@@ -162,6 +164,9 @@ class Account(Protocol):
             NotFoundError: there is no such object.
             InvalidError: the range lies outside the object.
         """
+
+    async def stat(self, container: str, name: str) -> StoredObject | None:
+        """Return an object's attributes, or None. Unlike a listing, it shows no failed write."""
 
     async def write(
         self,

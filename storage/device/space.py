@@ -26,10 +26,13 @@ from typing import Final, NamedTuple
 from atoll.world import Disk, DiskError, DiskFullError, World
 from atoll.world.moment import moment
 from storage.model.reserved import (
+    BACKUP_FENCE,
+    CINDER_ACCOUNTS,
     CONTROL_ACCOUNT,
     IMPORT_DELETIONS,
     RINGS,
     SYSTEM_ACCOUNT,
+    VOLUME_BACKUPS,
     VOLUME_SEGMENTS,
     VOLUMES,
 )
@@ -96,21 +99,24 @@ def measure_new_folder(world: World, path: Path) -> DeviceSpace:
     return measure_space(world, path.parents[-1])
 
 
-def may_use_reserve(account: str, container: str) -> bool:
-    """Tell whether a full device stores the objects of a container.
+def may_use_reserve(account: str, container: str, name: str) -> bool:
+    """Tell whether a full device stores an object.
 
     Volumes have to write in order to free space, and new rings are how a disk is added. Deleting
-    a volume or an image needs a commit of its service, and an import records each deletion.
+    a volume or an image needs a commit of its service, and an import records each deletion, as
+    does the removal of a backup.
     """
     if account == CONTROL_ACCOUNT:
         return True
+    if account.startswith(CINDER_ACCOUNTS):
+        return (container, name) == (VOLUME_BACKUPS, BACKUP_FENCE)
     return account == SYSTEM_ACCOUNT and container in _EXEMPT
 
 
 def is_new_data(description: dict[str, str]) -> bool:
     """Return whether a payload with this description stops at the floor."""
-    owner = description.get("account", ""), description.get("container", "")
-    return "moved" not in description and not may_use_reserve(*owner)
+    path = (description.get(key, "") for key in ("account", "container", "name"))
+    return "moved" not in description and not may_use_reserve(*path)
 
 
 def check_upload(disk: Disk, path: Path, reserve_bytes: int, *, is_data: bool) -> None:

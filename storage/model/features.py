@@ -94,6 +94,10 @@ REFUNDS = ReleaseFeature("refunds", "0.5.0", Scope.CLUSTER, "quota refunds for d
 """The node obeys `storage.model.object.REFUNDED`, and answers `storage.replica.reads.REFUNDS`."""
 GRANTS = ReleaseFeature("grants", "0.5.0", Scope.CLUSTER, "native reads and leases on access keys")
 """The node acknowledges changes only after `storage.proxy.agreement.lease_terms` allows it."""
+BACKUP_FENCING = ReleaseFeature(
+    "backup-fencing", "0.5.0", Scope.CLUSTER, "fenced removals of volume backups"
+)
+"""The node obeys `storage.volume.backup_fence`, and takes an empty list for a reservation."""
 
 FEATURES = declared_in(globals())  # declare features above this line
 CLUSTER_FEATURES = tuple(one for one in FEATURES if one.scope is Scope.CLUSTER)

@@ -68,6 +68,15 @@ VOLUMES: Final = "volumes"
 VOLUME_SEGMENTS: Final = "volume-segments"
 """Its container of their closed segments."""
 
+CINDER_ACCOUNTS: Final = "\0volume-"
+"""The prefix of the accounts with Cinder's backups: one for each project."""
+
+VOLUME_BACKUPS: Final = "volume-backups"
+"""The container of backups in such an account, and in that of the first user."""
+
+BACKUP_FENCE: Final = "fence"
+"""Its object that a removal of backups writes before it deletes anything."""
+
 TIERS: Final = "\0tier\0"
 """The prefix of all containers of tier objects."""
 _UPLOADS: Final = "\0uploads\0"

@@ -94,6 +94,14 @@ class StoredAccount:
                 return content.record, await stack.enter_async_context(content.open())
         raise UnavailableError(f"{container}/{name} is replaced again and again.")
 
+    async def stat(self, container: str, name: str) -> StoredObject | None:
+        """Return the attributes of an object."""
+        with answering(), self._epochs.request():
+            engine = await self._engine()
+            place = await engine.container(self._name, container)
+            record = None if place is None else await engine.object(place, name)
+        return None if record is None else describe(record)
+
     async def write(
         self,
         container: str,

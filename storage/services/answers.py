@@ -108,4 +108,5 @@ def describe(record: ObjectRecord) -> StoredObject:
         content_type=record.content_type,
         modified_s=seconds(record.modified),
         metadata=record.metadata,
+        write_id=record.write_id.hex(),
     )

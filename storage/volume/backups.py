@@ -12,18 +12,18 @@ what no other one has, and each of them can go at any time.
     proofs/NAME         version, and a hash of the cloud's id, the list, and the ETags of its
                         chunks. While these match, its date is that of the last rehearsal.
     damaged/HASH        the chunk could not be restored; the next backup that has it stores it again
-    making/ID           somebody makes a backup, and relies on chunks that are there
-    removing/ID         somebody removes chunks that no backup needs
+    making/, removing/  see `storage.volume.backup_lease`
+    fence               see `storage.volume.backup_fence`
 
-Whoever begins either says so first, and then looks whether the other is under way. Such a
-*sign* is a lease: who did not renew it in time stops, long before others disregard it.
+An empty list is a *reservation*: its backup is about to be committed, and does not exist yet.
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from contextlib import asynccontextmanager, suppress
+from collections.abc import Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from dataclasses import dataclass
+from functools import partial
 from hashlib import md5
 from typing import Final, NamedTuple, Protocol
 
@@ -34,10 +34,13 @@ from pydantic import TypeAdapter
 
 from atoll.errors import OperatorError
 from atoll.failures import Failure, NotFoundError, UnavailableError
-from atoll.object_store import Account, StoredObject, read_whole
+from atoll.object_store import Account, Condition, ConditionError, StoredObject, once, read_whole
 from atoll.world import World, wall_s
 from native.volume import BLOCK_BYTES, BLOCKS_MAX
 from storage.model.errors import PayloadLostError
+from storage.model.reserved import VOLUME_BACKUPS
+from storage.volume.backup_fence import BackupFence, FencedError, is_write
+from storage.volume.backup_lease import MAKING, REMOVING, Renew, hold_lease
 from storage.volume.errors import DamagedError
 from storage.volume.export import Extent
 from storage.volume.increments.chunks import ChunkWriter, read_chunk
@@ -46,17 +49,12 @@ from storage.volume.increments.index import INDEX_VERSION, BackupIndex, Entry, L
 from storage.volume.keys import DataKeys, metadata_for
 from storage.volume.model import NAME
 
-CONTAINER: Final = "volume-backups"
+CONTAINER: Final = VOLUME_BACKUPS
 VERSION: Final = 1
 ENCRYPTED_VERSION: Final = 3
 CHUNK_BYTES: Final = 4 * 2**20
 LOOK_AHEAD_BYTES: Final = 2**30
-RENEW_S: Final = 5.0
-LEASE_S: Final = 60.0
-STALE_S: Final = 2 * LEASE_S
-"""After which a sign is that of somebody who died. The difference is for clocks and late calls."""
-UNSIGN_S_MAX: Final = 10.0
-_LISTS, _CHUNKS, _MAKING, _REMOVING = "volumes/", "chunks/", "making/", "removing/"
+_LISTS, _CHUNKS = "volumes/", "chunks/"
 _PROOFS, _STAMPS, _DAMAGED = "proofs/", "stamps/", "damaged/"
 
 
@@ -122,9 +120,6 @@ class Gap(NamedTuple):
     reason: str
 
 
-_Renew = Callable[[], Awaitable[None]]
-
-
 class Backups:
     """The backups in an account."""
 
@@ -136,6 +131,7 @@ class Backups:
         cloud: str = "",
         is_alone: bool = False,
         uses_patches: bool = False,
+        uses_fencing: bool = False,
         keys: DataKeys | None = None,
     ) -> None:
         """Take the account.
@@ -143,9 +139,11 @@ class Backups:
         Args:
             world: the clock and randomness.
             cloud: its id; rehearsals in another cloud prove nothing about this copy.
-            is_alone: the caller never makes and removes at once, and needs no signs.
+            is_alone: the caller does not start a backup and a removal at once, and needs no leases.
             uses_patches: whether the feature `BACKUP_PATCHES` is active.
+            uses_fencing: whether the feature `BACKUP_FENCING` is active.
         """
+        self._uses_fencing = uses_fencing
         self._uses_patches = uses_patches
         self._keys = keys or DataKeys(world.random)
         self._cloud = cloud
@@ -155,7 +153,7 @@ class Backups:
 
     async def names(self) -> list[StoredObject]:
         """Return the lists of all backups, whose names are theirs."""
-        return await self._all(_LISTS)
+        return [stored for stored in await self._all(_LISTS) if stored.size_bytes]
 
     async def exists(self, name: str) -> bool:
         """Return whether there is a backup of this name."""
@@ -190,7 +188,7 @@ class Backups:
         proof: bytes = msgpack.packb((VERSION, blake3(facts).digest()))
         return proof
 
-    async def _etags(self, renew: _Renew = trio.lowlevel.checkpoint) -> dict[str, str]:
+    async def _etags(self, renew: Renew = trio.lowlevel.checkpoint) -> dict[str, str]:
         """Return the ETag of each stored chunk, by its hash."""
         return {one.name.removeprefix(_CHUNKS): one.etag for one in await self._all(_CHUNKS, renew)}
 
@@ -218,7 +216,7 @@ class Backups:
         On cancel, and on failure: there is no backup, but chunks that the next one can use.
 
         Raises:
-            OperatorError: there is one of that name, or chunks are being removed.
+            OperatorError: there is one of that name, or backups are being removed.
             ExportError: the volume cannot be read.
             Failure: the store cannot take it.
         """
@@ -226,7 +224,9 @@ class Backups:
             raise OperatorError(f"{name!r} is no name for a backup")
         if await self.exists(name):
             raise OperatorError(f"there is a backup {name!r} already")
-        async with self._sign(_MAKING, _REMOVING) as renew:
+        async with self._lease(MAKING) as renew:
+            fence = BackupFence(self._account, renew)
+            await fence.start_backup()
             damaged = await self._damaged()
             known = set() if is_full else {*await self._etags(renew)} - damaged
             store, stamps = _Chunks(self, known, damaged, renew), stamps or {}
@@ -253,7 +253,7 @@ class Backups:
             else:
                 hashes = {e.stamp: e.digest for e in index.entries.values() if e.stamp}
                 await self._put(marker, msgpack.packb((VERSION, hashes)))
-            await self._commit(name, size_bytes, index, store.key, renew)
+            await self._commit(name, size_bytes, index, store, fence)
         return store.new_bytes
 
     async def _latest(self, store: _Chunks, volume: str, *, is_encrypted: bool) -> Backup | None:
@@ -279,22 +279,50 @@ class Backups:
         return BackupIndex.of(entries.values())
 
     async def _commit(
-        self, name: str, size_bytes: int, index: BackupIndex, key: BackupKey | None, renew: _Renew
+        self, name: str, size_bytes: int, index: BackupIndex, store: _Chunks, fence: BackupFence
     ) -> None:
-        """Store the list of a backup, unless its chunks may have been removed before that."""
+        """Store the list of a backup, unless a removal may have deleted its chunks.
+
+        1. Reserve its name. A later removal deletes the reservation, or finds the list.
+        2. Confirm that no removal has started so far.
+        3. Replace the reservation with the list.
+        """
         await self._account.delete(CONTAINER, _PROOFS + name)  # of an earlier one
-        await renew()
-        made_s = int(wall_s(self._world.clock))
+        await store.renew()
+        condition: Condition = _is_vacant
+        if self._uses_fencing:
+            reservation = await self._put_list(name, b"", "", condition)
+            condition = partial(is_write, reservation.write_id)
+        await fence.confirm()
+        made_s, key = int(wall_s(self._world.clock)), store.key
         version = ENCRYPTED_VERSION if key else INDEX_VERSION if self._uses_patches else VERSION
         content = _digests(index, size_bytes) if version == VERSION else index.encode()
         wrapped = key.rewrapped() if key else ""
         fields = version, size_bytes, made_s, content, *([wrapped] if key else [])
-        await self._put(_LISTS + name, msgpack.packb(fields), metadata_for(wrapped))
-        try:
-            await renew()
+        stored = await self._put_list(name, msgpack.packb(fields), wrapped, condition)
+        if self._uses_fencing:
+            return
+        try:  # older releases may be removing backups, and only the lease excludes them
+            await store.renew()
         except OperatorError:
-            await self._account.delete(CONTAINER, _LISTS + name)
+            with suppress(ConditionError):
+                condition = partial(is_write, stored.write_id)
+                await self._account.delete(CONTAINER, stored.name, condition=condition)
             raise
+
+    async def _put_list(
+        self, name: str, data: bytes, wrapped: str, condition: Condition
+    ) -> StoredObject:
+        try:
+            metadata = metadata_for(wrapped)
+            return await self._account.write(
+                CONTAINER, _LISTS + name, once(data), metadata=metadata, condition=condition
+            )
+        except ConditionError as error:
+            raise OperatorError(
+                f"the backup {name!r} was not stored, because another command has used its name "
+                "or removed backups meanwhile"
+            ) from error
 
     async def _hashes(self, volume: str, known: set[str]) -> dict[str, bytes]:
         """Return stamp → hash of a volume's latest backup, for the chunks that are stored."""
@@ -316,7 +344,9 @@ class Backups:
 
     async def _load(self, store: _Chunks, name: str) -> Backup:
         try:
-            version, *fields = msgpack.unpackb(await self._get(_LISTS + name))
+            if not (data := await self._get(_LISTS + name)):
+                raise NotFoundError("backup", name)
+            version, *fields = msgpack.unpackb(data)
             if version == VERSION:
                 return Backup(*TypeAdapter(tuple[int, int, list[bytes]]).validate_python(fields))
             store.key = None
@@ -396,54 +426,37 @@ class Backups:
         Raises:
             OperatorError: a backup is being made.
         """
-        async with self._sign(_REMOVING, _MAKING) as renew:
+        async with self._lease(REMOVING) as renew:
             await self._account.delete(CONTAINER, _PROOFS + name)
-            await self._account.delete(CONTAINER, _LISTS + name)
-            names = {one.name.removeprefix(_LISTS) for one in await self.names()}
-            needed: set[str] = set()
-            for kept in sorted(names):
-                await renew()
-                needed |= (await self.get(kept)).indexed().objects()
-            for prefix, wanted in ((_STAMPS, names), (_CHUNKS, needed), (_DAMAGED, needed)):
-                for one in await self._all(prefix, renew):
-                    if one.name.rpartition("/")[2] not in wanted:
-                        await renew()
-                        await self._account.delete(CONTAINER, one.name)
+            fence = BackupFence(self._account, renew, records_batches=self._uses_fencing)
+            await fence.start_removal(_LISTS + name)
+            if not _is_vacant(await self._account.stat(CONTAINER, _LISTS + name)):
+                raise OperatorError(f"the backup {name!r} was stored again during its removal")
+            with suppress(FencedError):  # the next removal does the rest
+                await self._delete_unused(fence, renew)
+                await fence.end_removal()
 
-    @asynccontextmanager
-    async def _sign(self, ours: str, theirs: str) -> AsyncIterator[_Renew]:
-        """Say what is being done, unless others do what excludes it."""
+    async def _delete_unused(self, fence: BackupFence, renew: Renew) -> None:
+        """Delete all reservations, and then all that no backup needs."""
+        lists = [listed.name for listed in await self._all(_LISTS, renew)]
+        await fence.delete(lists, _is_vacant)
+        names, needed = set[str](), set[str]()
+        for path in lists:
+            await renew()
+            if not _is_vacant(await self._account.stat(CONTAINER, path)):
+                names.add(name := path.removeprefix(_LISTS))
+                needed |= (await self.get(name)).indexed().objects()
+        for prefix, kept in ((_STAMPS, names), (_CHUNKS, needed), (_DAMAGED, needed)):
+            paths = (listed.name for listed in await self._all(prefix, renew))
+            await fence.delete([path for path in paths if path.rpartition("/")[2] not in kept])
+
+    def _lease(self, kind: str) -> AbstractAsyncContextManager[Renew]:
         if self._is_alone:
-            yield trio.lowlevel.checkpoint_if_cancelled
-            return
-        sign = ours + self._world.random.randbytes(8).hex()
-        signed_s = wall_s(clock := self._world.clock)
-
-        async def renew() -> None:
-            nonlocal signed_s
-            if abs((now_s := wall_s(clock)) - signed_s) > RENEW_S:
-                await self._put(sign, b"-")
-                if wall_s(clock) - signed_s > LEASE_S:
-                    raise OperatorError(f"the command stood still for {LEASE_S:g} s; run it again")
-                signed_s = now_s
-
-        try:
-            await self._put(sign, b"-")
-            time = await self._account.cluster_time()
-            for one in await self._all(theirs):
-                if not time.is_older(one.modified_s, STALE_S):
-                    raise OperatorError(
-                        f"another command is {theirs[:-1]} backups, or was killed in the last "
-                        f"{STALE_S:g} s; try again later"
-                    )
-                await self._account.delete(CONTAINER, one.name)
-            yield renew
-        finally:
-            with trio.move_on_after(UNSIGN_S_MAX, shield=True):
-                await self._account.delete(CONTAINER, sign)
+            return nullcontext(trio.lowlevel.checkpoint_if_cancelled)
+        return hold_lease(self._account, self._world, kind)
 
     async def _all(
-        self, prefix: str, renew: _Renew = trio.lowlevel.checkpoint
+        self, prefix: str, renew: Renew = trio.lowlevel.checkpoint
     ) -> list[StoredObject]:
         found: list[StoredObject] = []
         while page := await self._account.list(
@@ -453,11 +466,8 @@ class Backups:
             await renew()
         return found
 
-    async def _put(self, name: str, data: bytes, metadata: Mapping[str, str] | None = None) -> None:
-        async def chunks() -> AsyncIterator[bytes]:
-            yield data
-
-        await self._account.write(CONTAINER, name, chunks(), metadata=metadata)
+    async def _put(self, name: str, data: bytes) -> None:
+        await self._account.write(CONTAINER, name, once(data))
 
     async def _get(self, name: str) -> bytes:
         """Return an object. An outage of the store is a Failure, and not a DamagedError."""
@@ -488,6 +498,11 @@ def list_with_key(data: bytes, wrapped: str) -> bytes:
     return bytes(msgpack.packb((*msgpack.unpackb(data)[:-1], wrapped)))
 
 
+def _is_vacant(current: StoredObject | None) -> bool:
+    """Return whether the list of a backup is missing, or only reserved."""
+    return current is None or not current.size_bytes
+
+
 def _digests(index: BackupIndex, size_bytes: int) -> list[bytes]:
     entries, count = index.entries, -(-size_bytes // CHUNK_BYTES)
     return [entries[number].digest if number in entries else b"" for number in range(count)]
@@ -500,7 +515,7 @@ class _Chunks:
     backups: Backups
     known: set[str]
     damaged: set[str]
-    renew: _Renew = trio.lowlevel.checkpoint
+    renew: Renew = trio.lowlevel.checkpoint
     new_bytes: int = 0
     is_remote: bool = False
     key: BackupKey | None = None
@@ -517,7 +532,8 @@ class _Chunks:
 
     async def put(self, name: str, data: bytes) -> None:
         await self.renew()
-        if name not in self.known:
+        # The listing may have shown a write that failed afterwards, or a deleted one.
+        if not (name in self.known and await self.backups._account.stat(CONTAINER, _CHUNKS + name)):
             await self.backups._put(
                 _CHUNKS + name, self.key.encrypt(name, data) if self.key else data
             )

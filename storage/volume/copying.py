@@ -18,7 +18,7 @@ from atoll.errors import OperatorError
 from atoll.world import World
 from storage.auth.users_file import read_users_file
 from storage.data_folder import StorageFolder
-from storage.model.features import BACKUP_PATCHES
+from storage.model.features import BACKUP_FENCING, BACKUP_PATCHES
 from storage.proxy.engine import Engine
 from storage.services.account import StoredAccount
 from storage.volume.backups import CHUNK_BYTES, Backups, Gap
@@ -113,6 +113,7 @@ class Archive:
             world,
             cloud=cluster.cluster_id if cluster else "",
             uses_patches=store.features.is_active(BACKUP_PATCHES),
+            uses_fencing=store.features.is_active(BACKUP_FENCING),
             keys=DataKeys.of_node(world, data),
         )
         self._world = world

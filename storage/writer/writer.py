@@ -105,7 +105,8 @@ def _stores_object(put: PutObject) -> bool:
     if put.ballot and put.authority == Authority.PEER:
         return False  # a round settles an earlier write, which a deletion may be waiting for
     record = put.record
-    return record.state == State.DATA and not may_use_reserve(record.account, record.container)
+    path = record.account, record.container, record.name
+    return record.state == State.DATA and not may_use_reserve(*path)
 
 
 def _has_bytes(mutation: Mutation) -> bool:

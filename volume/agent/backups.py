@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from atoll.feature_record import LocalRecord
+from atoll.features import ReleaseFeature
 from atoll.object_store import ObjectStore
 from atoll.world import World
-from storage.model.features import BACKUP_PATCHES
+from storage.model.features import BACKUP_FENCING, BACKUP_PATCHES
 from storage.volume.backups import CHUNK_BYTES, Backups
 from storage.volume.keys import DataKeys
 from volume.driver.interface import Driver, DriverError, creator
@@ -68,9 +69,14 @@ class BackupTransfers:
     def _of(self, archive: Archive) -> Backups:
         if self._store is None:
             raise DriverError("This host does not reach the object store.")
-        account = self._store.service(f"volume-{archive.project_id}")
-        uses_patches = self._features is not None and self._features.is_active(BACKUP_PATCHES)
-        # It is alone, because conflicting tasks never overlap.
         return Backups(
-            account, self._world, is_alone=True, uses_patches=uses_patches, keys=self._keys
+            self._store.service(f"volume-{archive.project_id}"),
+            self._world,
+            is_alone=True,  # the fence stops a task that still runs after it was cancelled or moved
+            uses_patches=self._is_active(BACKUP_PATCHES),
+            uses_fencing=self._is_active(BACKUP_FENCING),
+            keys=self._keys,
         )
+
+    def _is_active(self, feature: ReleaseFeature) -> bool:
+        return self._features is not None and self._features.is_active(feature)

@@ -18,6 +18,8 @@ from storage.simulation.patches import Patch, Real
 from storage.simulation.planted import Bug
 from storage.simulation.volumes.faults import Troubles
 from storage.simulation.volumes.groups import KEYS as GROUP_KEYS
+from storage.volume.backup_fence import BackupFence
+from storage.volume.backups import CONTAINER
 from storage.volume.catalog.register import Register
 from storage.volume.front.failover import FailoverConnection
 from storage.volume.front.owner import Owner
@@ -99,6 +101,13 @@ def _forget_lower_layers(real: Real, index: BackupIndex) -> Any:
     return real(BackupIndex.of(entry._replace(layers=entry.layers[-1:]) for entry in entries))
 
 
+async def _delete_by_name(real: Real, fence: Any, names: Any, *condition: Any) -> None:
+    if condition:
+        await real(fence, names, *condition)
+    for name in () if condition else names:
+        await fence._account.delete(CONTAINER, name)
+
+
 def _ignore_patches(real: Real, layers: Any, changed: set[int], *more: int) -> Any:
     return real(layers, changed.difference(*layers[1:]), *more)
 
@@ -160,7 +169,7 @@ BUGS = {
             Patch(storage.volume.front.recovery, "_check", _do_nothing),
             _suffering(rot=0.03, power=0.02),
         ),
-        seed=6,
+        seed=7,
     ),
     "unsynced-name": Bug(
         "the names of segments are not synced",
@@ -174,7 +183,7 @@ BUGS = {
     "late-write": Bug(
         "a forwarded write that was given up and repeated still takes effect",
         (Patch(storage.volume.front.service, "_guard", _ignore_ticket), _suffering(loss=0.1)),
-        seed=52,
+        seed=68,
         nodes=3,
     ),
     "early-acknowledgement": Bug(
@@ -245,6 +254,16 @@ BUGS = {
     "forgotten-parent": Bug(
         "forgetting a backup deletes a chunk that a later one has patched",
         (Patch(BackupIndex, "objects", _forget_lower_layers), _suffering()),
+    ),
+    "stalled-removal": Bug(
+        "a removal deletes chunks by name, although a new backup has reused them since its check",
+        (Patch(BackupFence, "delete", _delete_by_name), _suffering()),
+        seed=5,
+    ),
+    "stalled-backup": Bug(
+        "a backup is committed although a removal has deleted its chunks meanwhile",
+        (Patch(BackupFence, "confirm", _skip), _suffering()),
+        seed=7,
     ),
     "stale-patch": Bug(
         "a backup leaves out a changed block because an earlier patch has it",

@@ -147,10 +147,10 @@ async def test_what_cannot_be_backed_up_says_why(monkeypatch: pytest.MonkeyPatch
             for name, reason in (("b", "already"), ("x/y", "no name")):
                 with pytest.raises(OperatorError, match=reason):
                     await backups.make(name, export, SIZE_BYTES)
-            async with backups._sign("removing/", "making/"):
+            async with backups._lease("removing/"):
                 with pytest.raises(OperatorError, match="removing"):
                     await backups.make("c", export, SIZE_BYTES)
-            async with backups._sign("making/", "removing/"):
+            async with backups._lease("making/"):
                 with pytest.raises(OperatorError, match="making"):
                     await backups.remove("b")
             with pytest.raises(ExportError, match="read-only"):
@@ -179,15 +179,15 @@ async def test_a_command_that_died_holds_up_others_for_minutes_only(
 async def test_a_backup_may_be_slow_but_not_be_taken_for_dead(
     pause_s: int, kept: list[str], autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def put_slowly(name, *content):
+    async def put_slowly(container, name, *content, **options):
         if not name.startswith(("making/", "removing/")):
             await trio.sleep(pause_s if name == "volumes/b" else 40)
-        await put(name, *content)
+        return await put(container, name, *content, **options)
 
     async with backing_up(monkeypatch) as (node, backups):
         await node.write(A, 0, 1, 9)
-        put = backups._put
-        monkeypatch.setattr(backups, "_put", put_slowly)
+        put = backups._account.write
+        monkeypatch.setattr(backups._account, "write", put_slowly)
         async with client(node, await node.attach()) as export:
             with nullcontext() if kept else pytest.raises(OperatorError, match="stood still"):
                 await backups.make("b", export, SIZE_BYTES)
