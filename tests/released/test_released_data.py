@@ -60,6 +60,9 @@ def test_a_volume_its_snapshot_and_its_backups(cloud, facts):
         check_volume(cloud, name, WRITES[:20])
     if "formats" in facts:
         stored_formats.check_volumes(cloud)
+    atoll(cloud, "volume", "backup", "near", "again")  # reuses the release's chunks
+    atoll(cloud, "volume", "forget", "kept")
+    atoll(cloud, "volume", "rehearse", "again")
 
 
 @pytest.mark.long

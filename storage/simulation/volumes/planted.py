@@ -227,7 +227,7 @@ BUGS = {
     "forgotten-clone": Bug(
         "closing drops the blocks of a deleted snapshot, which a clone needs",
         (Patch(Register, "_sharing", _forget_deleted_snapshots), _suffering()),
-        seed=14,
+        seed=16,
     ),
     "shared-garbage": Bug(
         "an overwritten block counts as dead, although a snapshot or clone has it",
