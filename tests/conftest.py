@@ -56,7 +56,10 @@ def mariadb_server() -> Iterator[object]:
         yield server
 
 
-SHARED = [pytest.param(name, marks=pytest.mark.server) for name in ("postgresql", "mariadb")]
+SHARED = [
+    pytest.param("postgresql", marks=pytest.mark.server),
+    pytest.param("mariadb", marks=[pytest.mark.server, pytest.mark.long]),
+]
 """Databases that several machines can use at once."""
 
 

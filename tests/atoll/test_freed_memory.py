@@ -85,6 +85,7 @@ trio.run(main, clock=trio.testing.MockClock(autojump_threshold=0))
 """
 
 
+@pytest.mark.long
 @pytest.mark.process
 def test_only_a_busy_process_keeps_the_memory_of_a_burst() -> None:
     assert new_pages("0.1", BURST) < new_pages("0.9", BURST) / 10

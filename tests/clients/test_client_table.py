@@ -49,6 +49,7 @@ def test_what_was_not_tried_stays() -> None:
     )
 
 
+@pytest.mark.long
 @pytest.mark.process  # it asks rclone and others for their versions
 def test_the_pages_say_what_the_tests_claim(tmp_path: Path) -> None:
     collected = tmp_path / "claims.json"

@@ -52,6 +52,7 @@ def run(example: str, folder: Path) -> str:
     return done.stdout
 
 
+@pytest.mark.long
 def test_start_screen(cloud: RunningCloud, tmp_path: Path) -> None:
     flags = ("--listen", "127.0.0.1:0", "--workers", "1", "--services", "storage,identity")
     screen = cloud.atoll("up", "--detach", "--tls", "--name", "localhost", *flags).stdout

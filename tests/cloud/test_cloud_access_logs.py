@@ -41,6 +41,7 @@ def lines_logged(s3: Any) -> Iterator[str]:
         yield from text.splitlines()
 
 
+@pytest.mark.long
 def test_a_killed_worker_takes_one_second_with_it(cloud: RunningCloud) -> None:
     flags = ("--workers", "1", "--set", "s3.access_log_interval_s=15")
     cloud.start(*flags)

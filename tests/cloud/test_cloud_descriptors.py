@@ -59,6 +59,7 @@ def no_more_descriptors(pids: list[int]) -> Iterator[None]:
             resource.prlimit(pid, resource.RLIMIT_NOFILE, limits)
 
 
+@pytest.mark.long
 def test_processes_that_may_open_nothing_for_a_while(cloud: RunningCloud) -> None:
     # Changing another user's limits needs CAP_SYS_RESOURCE, which even root may lack.
     cloud.start("--workers", "1", "--set", "supervisor.user=root")

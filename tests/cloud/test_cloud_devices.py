@@ -62,6 +62,7 @@ WAYS = (
 )
 
 
+@pytest.mark.long
 def test_one_device_of_three_may_be_unusable(cloud: RunningCloud) -> None:
     cloud.start("--workers", "1", "--devices", "3", "--replicas", "3")
     written: dict[str, bytes] = {}
@@ -122,6 +123,7 @@ def test_the_only_device_is_missed_and_not_replaced(cloud: RunningCloud) -> None
         assert client.get("/c/o").body == b"here"
 
 
+@pytest.mark.long
 def test_device_that_is_failed_while_it_serves(cloud: RunningCloud) -> None:
     cloud.start("--workers", "1", "--devices", "3", "--replicas", "3")
     with SwiftClient(cloud) as client:
@@ -133,6 +135,7 @@ def test_device_that_is_failed_while_it_serves(cloud: RunningCloud) -> None:
         _write_and_check(client, "after", written)
 
 
+@pytest.mark.long
 def test_device_that_takes_no_files(cloud: RunningCloud) -> None:
     cloud.expected_errors += ("atoll.world.interface.DiskError",)
     cloud.start("--workers", "1", "--devices", "3", "--replicas", "3")

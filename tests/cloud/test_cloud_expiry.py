@@ -57,6 +57,7 @@ def test_what_expires_vanishes(cloud: RunningCloud) -> None:
         assert device.audit().failures == []
 
 
+@pytest.mark.long
 @pytest.mark.timing
 def test_what_expires_while_the_cloud_is_down(cloud: RunningCloud) -> None:
     cloud.start("--workers", "1")

@@ -121,8 +121,8 @@ def test_clients_fill_the_disk(small_disk: Path, cloud: RunningCloud) -> None:
     check_at_rest(cloud)
 
 
+@pytest.mark.long
 @pytest.mark.root
-@pytest.mark.sample(small_disk=[mount_ext4])
 def test_others_fill_the_disk_to_the_last_byte(small_disk: Path, cloud: RunningCloud) -> None:
     cloud.start(*FLAGS)
     filler = small_disk / "filler"
@@ -157,8 +157,8 @@ def test_others_fill_the_disk_to_the_last_byte(small_disk: Path, cloud: RunningC
     check_at_rest(cloud)
 
 
+@pytest.mark.long
 @pytest.mark.root
-@pytest.mark.sample(small_disk=[mount_tmpfs])
 def test_metrics_appear_after_a_start_on_a_full_disk(small_disk, cloud):
     cloud.start(*FLAGS)
     assert cloud.stop() == 0

@@ -24,6 +24,7 @@ os._exit(0)
 """
 
 
+@pytest.mark.long
 def test_objects_and_volumes_work_and_a_restart_deletes_unfinished_files(tmp_path):
     bodies = {str(size): Random(size).randbytes(size) for size in (100, 100_000, 6_000_000)}
     with fuse_mount(tmp_path) as mounted:
@@ -60,6 +61,7 @@ async def test_a_folder_without_sockets_is_named(tmp_path):
             pass
 
 
+@pytest.mark.long
 def test_the_start_names_what_is_missing(tmp_path):
     with fuse_mount(tmp_path, "-o", "direct_io") as mounted:
         cloud = RunningCloud(mounted / "data")

@@ -177,9 +177,9 @@ def grown(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Grown]:
         cloud.end()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("table", ["objects", "rows", "containers", "inline"])
 @pytest.mark.parametrize("how", ["stale", "zeroed"])
-@pytest.mark.sample(table=["objects"], how=["stale"])
 def test_a_lost_subtree_fails_the_device(
     cloud: RunningCloud, grown: Grown, table: str, how: str
 ) -> None:

@@ -35,6 +35,7 @@ def health(cloud):
     return done.returncode, report["verdict"], {one["check"] for one in report["reasons"]}
 
 
+@pytest.mark.long
 def test_failed_devices_show_in_metrics_and_health(cloud):
     def values(metric):
         return read(cloud.folder.metrics, metric)
@@ -66,6 +67,7 @@ def test_failed_devices_show_in_metrics_and_health(cloud):
     assert "last_copy" in checks
 
 
+@pytest.mark.long
 def test_top_and_the_log_show_where_requests_spend_their_time(cloud):
     def top():
         for _ in range(3):

@@ -26,6 +26,7 @@ def cloud(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningCloud]:
     assert cloud.surprises() == []
 
 
+@pytest.mark.long
 def test_a_container_gets_another_policy(cloud: RunningCloud) -> None:
     with SwiftClient(cloud) as client:
         assert client.put("/photos").status == 201
@@ -44,6 +45,7 @@ def test_a_container_gets_another_policy(cloud: RunningCloud) -> None:
         assert cloud.atoll("fsck").returncode == 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("place", "policy", "reason"),
     [

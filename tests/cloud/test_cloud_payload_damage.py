@@ -70,6 +70,7 @@ def test_a_single_damaged_payload_is_refused_and_quarantined(cloud: RunningCloud
             assert client.get(f"/c/{name}").body == b"healed"
 
 
+@pytest.mark.long
 def test_bytes_before_the_damage_are_right(cloud: RunningCloud) -> None:
     cloud.start("--workers", "1")
     with SwiftClient(cloud) as client:
@@ -103,6 +104,7 @@ def test_another_copy_is_served(cloud: RunningCloud) -> None:
             assert client.delete(f"/c/{name}").status == 204
 
 
+@pytest.mark.long
 def test_the_audit_finds_what_nobody_reads(cloud: RunningCloud) -> None:
     cloud.start("--set", "storage.audit_interval_s=1")
     with SwiftClient(cloud) as client:

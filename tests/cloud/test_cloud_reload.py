@@ -17,8 +17,8 @@ OTHER_USER = '\n[[user]]\nname = "other:admin"\nkey = "{key}"\nroles = ["admin"]
 HALF, REST = distinct_bytes(300_000, seed=1), distinct_bytes(300_000, seed=2)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("nodes", [(), ("--nodes", "2")], ids=["alone", "two nodes"])
-@pytest.mark.sample(nodes=[("--nodes", "2")])
 def test_users_change_while_clients_go_on(cloud: RunningCloud, nodes: tuple[str, ...]) -> None:
     cloud.start("--workers", "1", *nodes)
     login, users = log_in(cloud), cloud.storage.users
@@ -47,6 +47,7 @@ def test_users_change_while_clients_go_on(cloud: RunningCloud, nodes: tuple[str,
     assert '"died"' not in cloud.errors
 
 
+@pytest.mark.long
 def test_a_renewed_certificate(cloud: RunningCloud, tmp_path: Path) -> None:
     chain, key = tmp_path / "chain.pem", tmp_path / "key.pem"
 

@@ -142,6 +142,7 @@ def test_nothing_is_lost_and_nothing_is_there_twice(
     assert copies.get_object(**where)["Body"].read() == b"new"
 
 
+@pytest.mark.long
 def test_sending_much_holds_up_no_other_duty(cloud: RunningCloud, there: RunningCloud) -> None:
     replicates(cloud, there)
     source, copies = s3_client(cloud), s3_client(there)

@@ -65,6 +65,7 @@ def test_ways_to_ask(
     assert s3.get_object(Bucket=bucket, Key="one")["Body"].read() == b"meow"
 
 
+@pytest.mark.long
 def test_keys_come_and_go(running: RunningCloud) -> None:
     first = running.credentials()
     s3_client(running, first).create_bucket(Bucket="keys")

@@ -50,6 +50,7 @@ def test_a_cloud_from_nothing(cloud: RunningCloud) -> None:
     assert "only one copy" in cloud.screen
 
 
+@pytest.mark.long
 def test_status_and_down(cloud: RunningCloud) -> None:
     assert cloud.atoll("status").returncode == 1
     done = cloud.atoll("up", "--detach", "--listen", "127.0.0.1:0", "--workers", "1", *STORE)
@@ -67,6 +68,7 @@ def test_status_and_down(cloud: RunningCloud) -> None:
     assert "Traceback" not in cloud.folder.log.read_text()
 
 
+@pytest.mark.sample(name=["disk-0"])
 @pytest.mark.parametrize("name", ["disk-0", "worker-0", "keeper"])
 def test_a_killed_role_comes_back(cloud: RunningCloud, name: str) -> None:
     cloud.is_forked = False
@@ -113,6 +115,7 @@ def refuses_connections(port: int) -> bool:
     return False
 
 
+@pytest.mark.long
 def test_requests_that_do_not_end_are_cut_off(cloud: RunningCloud) -> None:
     cloud.start("--workers", "1", "--set", "server.stop_deadline_s=0.5")
     login = log_in(cloud)
@@ -144,6 +147,7 @@ def test_a_port_that_is_taken(cloud: RunningCloud) -> None:
     assert not cloud.folder.root.exists()
 
 
+@pytest.mark.long
 def test_what_contradicts_the_folder(cloud: RunningCloud) -> None:
     listen = ("--listen", "127.0.0.1:0")
     assert "replicas need as many devices" in one_line(cloud, *listen, "--replicas", "3")

@@ -30,6 +30,7 @@ def etags(client: SwiftClient) -> dict[str, str]:
     return {one["name"]: one["hash"] for one in client.listing("/c")}
 
 
+@pytest.mark.long
 def test_both_have_what_either_took(
     cloud: RunningCloud, there: RunningCloud, tmp_path: Path
 ) -> None:

@@ -104,7 +104,7 @@ async def test_the_client_ignores_fields_of_newer_releases():
     assert (await client.usage("disk"))[""].used_bytes == 1
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_repeated_and_refused_requests_change_nothing(cloud):
     cloud.start("--workers", "1")
     assert Api(cloud, "").send("openapi.json", None, "GET") == (200, DOCUMENT)

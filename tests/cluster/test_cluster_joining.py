@@ -175,7 +175,7 @@ def test_an_erased_node_is_filled_again(nodes, tmp_path):
         wait_for(lambda: client.get("/early/bird").body == b"worm")
 
 
-@pytest.mark.sample(uses_tls=[True])
+@pytest.mark.long
 @pytest.mark.parametrize("uses_tls", [True, False])
 def test_strangers_are_refused_on_both_sides(nodes: list[RunningCloud], uses_tls: bool) -> None:
     first, stranger, _ = nodes

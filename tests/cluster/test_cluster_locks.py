@@ -14,6 +14,7 @@ pytestmark = pytest.mark.slow
 LOCKS = 8
 
 
+@pytest.mark.long
 def test_one_of_all_creators_gets_the_lock(cluster: RunningCluster) -> None:
     silent, *others = cluster.nodes
 

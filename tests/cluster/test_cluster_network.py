@@ -25,6 +25,7 @@ def machines(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Host]]:
         yield made
 
 
+@pytest.mark.long
 def test_wrong_clock_spoils_nothing(machines: list[Host]) -> None:
     *right, _ = machines
     with writing(right, "clock") as clients:
@@ -32,6 +33,7 @@ def test_wrong_clock_spoils_nothing(machines: list[Host]) -> None:
     clients.check(right[0])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("hooks", [("input",), ("output",), ("input", "output")])
 def test_host_that_is_cut_off_is_missed_by_nobody(
     machines: list[Host], hooks: tuple[str, ...]

@@ -19,6 +19,7 @@ FOLDER_GONE = (
 PAYLOADS = [random.Random(size).randbytes(size) for size in (10, 50_000, 3_000_000)]
 
 
+@pytest.mark.long
 def test_emptied_node_is_missed_by_nobody_and_filled(cluster: RunningCluster) -> None:
     first, second, emptied, last = cluster.nodes
     s3 = first.s3()
@@ -38,6 +39,7 @@ def test_emptied_node_is_missed_by_nobody_and_filled(cluster: RunningCluster) ->
     assert len(s3.list_objects_v2(Bucket="photos")["Contents"]) == len(PAYLOADS)
 
 
+@pytest.mark.long
 def test_a_folder_that_was_away_is_used_again(cluster: RunningCluster) -> None:
     """As a disk that is mounted again; nobody starts anything anew."""
     first, second, node, last = cluster.nodes
@@ -65,6 +67,7 @@ def phases(node: RunningNode) -> set[str]:
     return {role["phase"] for role in node.status()["roles"] if role["role"] == "disk"}
 
 
+@pytest.mark.long
 def test_paused_node_is_waited_for_by_nobody(cluster: RunningCluster) -> None:
     paused, *others = cluster.nodes
     with writing(others, "paused") as clients:

@@ -25,6 +25,7 @@ def few_ports():
     path.write_text(before)
 
 
+@pytest.mark.long
 def test_a_free_port_is_never_the_port_of_a_node(tmp_path, few_ports):
     stored = [NodeAddresses("", f"127.0.0.1:{port}") for port in (FIRST + 1, FIRST + 3)]
     cloud = RunningCloud(tmp_path / "data")

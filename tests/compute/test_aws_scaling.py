@@ -103,6 +103,7 @@ def test_the_forms_have_botocores_parameters():
     assert differences("elbv2", ELB.routes) | differences("autoscaling", SCALING.routes) == set()
 
 
+@pytest.mark.long
 async def test_octavia_follows_rules_and_refusals_change_nothing(tmp_path, applied):
     async with open_site(tmp_path, **SERVICES) as site:
         tier = await web_tier(site)
@@ -170,6 +171,7 @@ async def test_octavia_follows_rules_and_refusals_change_nothing(tmp_path, appli
         assert await desired(site) == []
 
 
+@pytest.mark.long
 async def test_a_group_registers_replaces_and_terminates_its_instances(tmp_path, applied):
     async with open_site(tmp_path, **SERVICES) as site:
         tier, scaling = await web_tier(site), site.client("autoscaling", *site.key)
@@ -251,6 +253,7 @@ async def test_a_group_has_no_more_rights_than_its_creator(tmp_path):
         assert placement["AvailabilityZone"] == "us-east-1b"
 
 
+@pytest.mark.long
 async def test_a_group_that_cannot_launch_still_terminates(tmp_path):
     async with open_site(tmp_path, **SERVICES) as site:
         scaling = site.client("autoscaling", *site.key)
@@ -267,6 +270,7 @@ async def test_a_group_that_cannot_launch_still_terminates(tmp_path):
         assert state in ("shutting-down", "terminated")
 
 
+@pytest.mark.long
 async def test_a_group_deletes_an_instance_whose_build_failed(tmp_path):
     async with open_site(tmp_path, **SERVICES) as site:
         scaling, nova = site.client("autoscaling", *site.key), site.aws.cloud.apps["compute"].state

@@ -86,6 +86,7 @@ async def test_provisioned_iops(site):
     assert (volume["VolumeType"], volume["Iops"]) == ("io1", 200)
 
 
+@pytest.mark.long
 async def test_a_test_cloud_substitutes_unknown_images_and_says_so(tmp_path):
     async with open_site(tmp_path, {"aws.substitute_image": "small"}) as site:
         ec2, foreign, real = site.ec2, "ami-0abcdef1", await site.ec2.image()

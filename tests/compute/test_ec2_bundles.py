@@ -96,6 +96,7 @@ def with_value(manifest: bytes, name: str, value: object) -> bytes:
     return re.sub(pattern, rf"\g<1>{value}", manifest.decode(), count=1).encode()
 
 
+@pytest.mark.long
 async def test_a_bundle_becomes_its_disk(user: User, tmp_path: Path) -> None:
     root = (await user.of("compute").get("/v2.1/os-certificates/root"))["certificate"]["data"]
     (tmp_path / "root.pem").write_text(root)
@@ -113,6 +114,7 @@ async def test_a_bundle_becomes_its_disk(user: User, tmp_path: Path) -> None:
     await user.gets_the_disk(user.bundle("--sparse", "--hole-detection=raw"))  # as Amazon's does
 
 
+@pytest.mark.long
 async def test_a_bad_manifest_is_refused(user: User, tmp_path: Path) -> None:
     good = user.bundle()[MANIFEST]
     for bad, cause in (
@@ -148,6 +150,7 @@ async def test_a_bad_manifest_is_refused(user: User, tmp_path: Path) -> None:
     await user.cloud.demo.image()  # it is still the only one
 
 
+@pytest.mark.long
 async def test_a_bad_bundle_fails_with_its_cause(user: User) -> None:
     files = user.bundle()
     good, first = files[MANIFEST], files["disk.part.0"]
@@ -184,6 +187,7 @@ async def test_a_bad_bundle_fails_with_its_cause(user: User) -> None:
     assert "quota" in await user.fails(files)
 
 
+@pytest.mark.long
 async def test_an_interrupted_registration_ends(
     user: User, monkeypatch: pytest.MonkeyPatch
 ) -> None:

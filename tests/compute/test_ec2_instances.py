@@ -96,6 +96,7 @@ async def test_the_life_of_an_instance(cloud: AwsCloud) -> None:
     assert "The disk is full." in gone["StateReason"]["Message"]
 
 
+@pytest.mark.long
 async def test_many_instances(cloud: AwsCloud) -> None:
     aws, image = cloud.demo, await cloud.demo.image()
     first = await aws.do("run_instances", ImageId=image, ClientToken="once", **ONE)

@@ -82,7 +82,7 @@ def test_types_and_zones_have_the_sizes_and_names_of_aws():
     assert zones.letter(zones.id("c")) == "c"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_an_instance_of_a_tutorial_changes_in_place(cloud):
     aws, ec2 = cloud.demo, state_of(cloud)
     assert (await aws.do("describe_images", **UBUNTU))["Images"] == []
@@ -208,7 +208,7 @@ async def test_launch_templates(cloud):
     assert (await aws.do("describe_launch_templates"))["LaunchTemplates"] == []
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_a_colleague_uses_the_key_and_the_guest_reboots_and_terminates_itself(cloud):
     aws, ec2 = cloud.demo, state_of(cloud)
     await aws.do("create_key_pair", KeyName="team", KeyType="ed25519")

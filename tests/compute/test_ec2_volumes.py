@@ -119,6 +119,7 @@ async def test_volumes_and_snapshots(cloud: AwsCloud) -> None:
     assert len((await aws.do("describe_volumes"))["Volumes"]) == 1
 
 
+@pytest.mark.long
 async def test_an_image_from_a_bucket(cloud: AwsCloud) -> None:
     aws, bucket = cloud.demo, cloud.bucket
 
@@ -147,6 +148,7 @@ async def test_an_image_from_a_bucket(cloud: AwsCloud) -> None:
     assert len((await aws.do("describe_images", Owners=["self"]))["Images"]) == 1
 
 
+@pytest.mark.long
 async def test_tags(cloud: AwsCloud) -> None:
     aws, image = cloud.demo, await cloud.demo.image()
     made = await aws.do("create_key_pair", KeyName="mine")
@@ -178,6 +180,7 @@ async def test_tags(cloud: AwsCloud) -> None:
     await admin.refused("InvalidAMIID.NotFound", "create_tags", **told)
 
 
+@pytest.mark.long
 async def test_an_instance_on_a_volume(cloud: AwsCloud) -> None:
     aws = cloud.demo
     root = {"DeviceName": "/dev/sda1", "Ebs": {"VolumeSize": 2}}
@@ -203,6 +206,7 @@ async def test_an_instance_on_a_volume(cloud: AwsCloud) -> None:
     await aws.do("delete_volume", VolumeId=volume)
 
 
+@pytest.mark.long
 async def test_an_image_of_an_instance_is_begun(cloud: AwsCloud) -> None:
     aws = cloud.demo
     one = {"InstanceType": "m1.nano", "MinCount": 1, "MaxCount": 1}

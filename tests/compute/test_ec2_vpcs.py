@@ -78,6 +78,7 @@ async def launch(aws, **params):
     return await aws.becomes(instance["InstanceId"], "running")
 
 
+@pytest.mark.long
 async def test_routes_decide_the_way_out(cloud):
     aws = cloud.demo
     vpc, public, _, gateway, table = await two_subnets(aws)
@@ -224,6 +225,7 @@ async def test_instances_get_their_vpcs_groups_and_public_addresses(cloud):
     assert len((await neutron(cloud).get("/v2.0/floatingips"))["floatingips"]) == before - 1
 
 
+@pytest.mark.long
 async def test_changes_through_neutron_are_repaired_or_reported(cloud):
     aws, api = cloud.demo, neutron(cloud)
     vpc, _, private, *_ = await two_subnets(aws)
@@ -305,6 +307,7 @@ async def test_the_vpcs_of_earlier_versions_keep_their_ids_and_their_way_out(clo
     assert await exits(cloud, vpc) == {"10.8.1.0/24": "closed"}
 
 
+@pytest.mark.long
 async def test_second_day_changes(cloud):
     aws = cloud.demo
     vpc, public, _, _, table = await two_subnets(aws)

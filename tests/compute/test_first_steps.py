@@ -67,6 +67,7 @@ def have_rules_of_docker() -> None:
         subprocess.run(["iptables", "-w", *rule.split()], check=True)
 
 
+@pytest.mark.long
 @pytest.mark.timing  # agents warn if the control process takes more than 10 s to start
 def test_a_new_cloud_starts_without_a_warning(cloud: RunningCloud) -> None:
     have_rules_of_docker()

@@ -200,6 +200,7 @@ async def test_names_that_others_chose_are_not_trusted(shell, tmp_path, monkeypa
     assert "atoll-launch-mine" in await shell.resources()
 
 
+@pytest.mark.long
 async def test_a_failed_launch_leaves_only_what_it_names(shell, tmp_path):
     before = await shell.resources()
     (tmp_path / "empty.img").touch()
@@ -239,6 +240,7 @@ async def test_an_interrupted_launch_is_rolled_back(shell, monkeypatch):
     assert await shell.resources() == before
 
 
+@pytest.mark.long
 async def test_an_iso_boots_as_a_cd_and_a_moved_address_is_kept(shell, tmp_path):
     (tmp_path / "setup.iso").write_bytes(bootable_iso())
     assert "use atoll console, not --ssh" in await shell.run("launch setup.iso pc --ssh")

@@ -228,7 +228,7 @@ async def test_nvram_follows_a_server_and_ends_with_it(cloud, monkeypatch):
     assert await stored() == []
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_rebuild_and_rescue_take_an_iso_as_a_cd(cloud):
     host = Host()
     agent = await cloud.join("a", host, no_tap)

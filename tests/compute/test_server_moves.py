@@ -191,6 +191,7 @@ async def test_the_servers_of_a_silent_host_start_elsewhere(
     await server.is_only_on("b")
 
 
+@pytest.mark.long
 async def test_a_rescued_server_leaves_a_dead_host_too(
     server: Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -243,6 +244,7 @@ def test_an_outage_is_noticed_after_the_clock_was_set_back() -> None:
     assert not contact.is_steady(600_000)
 
 
+@pytest.mark.long
 async def test_suspend_shelve_rescue_and_rebuild(server: Server) -> None:
     shelf = server.cloud.shelf
     (root,) = shelf.volumes
@@ -302,7 +304,7 @@ async def test_a_saga_that_fails_at_any_step_leaves_all_as_it_was(
         assert len(server.cloud.shelf.volumes) == len(server.cloud.shelf.images) == 1
 
 
-@pytest.mark.sample(database_url=["sqlite", "postgresql"])
+@pytest.mark.long
 async def test_a_move_outlives_control_on_every_database(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, database_url: str
 ) -> None:
@@ -352,6 +354,7 @@ async def test_a_guest_that_cannot_run_says_why_until_it_can(
     assert "fault" not in await server.cloud.alice.becomes(server.id, "ACTIVE")
 
 
+@pytest.mark.long
 async def test_a_guest_whose_export_has_ended_gets_a_new_one(
     server: Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -368,6 +371,7 @@ async def test_a_guest_whose_export_has_ended_gets_a_new_one(
     await server.is_only_on("a")
 
 
+@pytest.mark.long
 async def test_an_evacuation_that_gave_up_is_tried_again(
     server: Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:

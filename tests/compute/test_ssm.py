@@ -82,6 +82,7 @@ async def test_projects_and_policies_separate_parameters(site):
     assert (await stranger.do("describe_parameters"))["Parameters"] == []
 
 
+@pytest.mark.long
 async def test_public_parameters_name_the_aliases_of_images(site):
     (image,) = (await site.aws.cloud.admin_of("image").get("/v2/images?visibility=all"))["images"]
     changes = [

@@ -100,6 +100,7 @@ def test_full_and_incremental_backup(store, layered):
         store.check_socket(name, blocks)
 
 
+@pytest.mark.long
 def test_encrypted_volume(store):
     name = store.create(is_encrypted=True)
     store.write(name, FIRST)

@@ -45,7 +45,7 @@ async def test_growth_is_that_of_the_last_week(small: DashboardCloud) -> None:
     assert await database.read(capacity.growth) == {0: pytest.approx(24_000)}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.timing  # the keeper pauses 30 times as long as its last count of replicas took
 def test_the_nodes_of_a_real_cloud(tmp_path: Path) -> None:
     flags = ("--devices", "2", "--replicas", "1")

@@ -37,6 +37,7 @@ async def hosts_of(cloud):
     return {one["name"]: one["OS-EXT-SRV-ATTR:host"] for one in servers["servers"]}
 
 
+@pytest.mark.long
 @pytest.mark.process
 async def test_all_projects_are_listed_in_pages_and_only_for_operators(cloud, monkeypatch):
     web, _ = await cloud.new_server("web (1)"), await cloud.new_server("db")
@@ -69,6 +70,7 @@ async def test_all_projects_are_listed_in_pages_and_only_for_operators(cloud, mo
         assert (await demo.submit(f"operator/{path}", do=do, server=web, sure="yes")).status == 403
 
 
+@pytest.mark.long
 @pytest.mark.process
 async def test_servers_are_migrated_evacuated_and_drained(cloud, tmp_path):
     _, stopped = await cloud.new_server("web"), await cloud.new_server("db")
@@ -99,6 +101,7 @@ async def test_servers_are_migrated_evacuated_and_drained(cloud, tmp_path):
     assert await hosts_of(cloud) == {"web": "host2", "db": "host2"}
 
 
+@pytest.mark.long
 async def test_a_failed_device_is_on_every_page_and_its_usage_on_none(cloud, monkeypatch, tmp_path):
     async def find_status():
         return fleet(SHORT, failed=[1], silent=[3], guard="x", reason="2 failure domains are down")

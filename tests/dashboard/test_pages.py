@@ -72,6 +72,7 @@ async def test_a_server_from_the_form_to_its_end(cloud: DashboardCloud) -> None:
     await (await asking.press("Delete www")).becomes("Start your first server")
 
 
+@pytest.mark.long
 @pytest.mark.process
 async def test_a_failed_server_is_found_among_many_and_started_again(
     cloud: DashboardCloud, monkeypatch: pytest.MonkeyPatch
@@ -90,6 +91,7 @@ async def test_a_failed_server_is_found_among_many_and_started_again(
     assert statuses - SERVER_STATUSES == {"DELETED", "SOFT_DELETED"}
 
 
+@pytest.mark.long
 async def test_an_image_gets_the_size_that_it_needs(cloud: DashboardCloud) -> None:
     await cloud.new_image()
     hungry = await cloud.new_image("hungry", min_ram=3000)
@@ -98,6 +100,7 @@ async def test_an_image_gets_the_size_that_it_needs(cloud: DashboardCloud) -> No
     (await form.press("Create server", image=hungry)).says("Flavor 2 vCPUs, 4 GB")
 
 
+@pytest.mark.long
 @pytest.mark.process
 async def test_volumes_snapshots_and_backups(cloud: DashboardCloud) -> None:
     server_id = await cloud.new_server("web")
@@ -132,6 +135,7 @@ async def test_images(cloud: DashboardCloud) -> None:
     (await (await page.delete("tiny")).delete("other")).says("No images yet")
 
 
+@pytest.mark.long
 @pytest.mark.process
 async def test_networks_addresses_and_rules(cloud: DashboardCloud) -> None:
     server_id = await cloud.new_server("web")
@@ -199,6 +203,7 @@ async def test_the_network_tab_ignores_ports_that_only_claim_the_server(
     assert forged["id"] not in page.html
 
 
+@pytest.mark.long
 @pytest.mark.process
 async def test_balancers(cloud: DashboardCloud) -> None:
     await cloud.new_server("web")
@@ -215,6 +220,7 @@ async def test_balancers(cloud: DashboardCloud) -> None:
     (await page.delete()).says("No load balancers yet")
 
 
+@pytest.mark.long
 async def test_keys_and_stacks(cloud: DashboardCloud) -> None:
     get = (await cloud.signed_in()).get
     (await (await get("access")).press("Add key pair", name="laptop")).says("PRIVATE KEY")
@@ -257,6 +263,7 @@ async def test_credentials_and_passwords(small: DashboardCloud) -> None:
     assert (await page.press("Sign in", password="s3cret")).title == "Overview"
 
 
+@pytest.mark.long
 @pytest.mark.process
 async def test_users_quotas_hosts_and_audit(cloud: DashboardCloud) -> None:
     get = (await cloud.signed_in("admin")).get

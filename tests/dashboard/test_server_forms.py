@@ -19,6 +19,7 @@ async def allocate(cloud):
     return await network.make("/v2.0/floatingips", "floatingip", floating_network_id=public["id"])
 
 
+@pytest.mark.long
 async def test_a_server_from_the_catalog_with_more(mirror, tmp_path, monkeypatch):
     monkeypatch.setattr("dashboard.pages.servers.launches.WAIT_S", 0)
     async with dashboard_cloud(tmp_path, mirror.settings) as cloud:
@@ -49,6 +50,7 @@ async def test_a_server_from_the_catalog_with_more(mirror, tmp_path, monkeypatch
         assert "set up" not in (await page.press("Dismiss")).text
 
 
+@pytest.mark.long
 async def test_volumes_addresses_and_shelving_on_a_servers_page(cloud):
     server_id, get = await cloud.new_server("web"), (await cloud.signed_in()).get
     disks = await get(f"servers/{server_id}/disks")
@@ -65,6 +67,7 @@ async def test_volumes_addresses_and_shelving_on_a_servers_page(cloud):
     assert "orphan" not in (await get("volumes")).text
 
 
+@pytest.mark.long
 async def test_a_stack_from_a_file_and_its_update(cloud):
     get = (await cloud.signed_in()).get
     form = await get("stacks/new")

@@ -70,6 +70,7 @@ def test_a_server_by_keyboard_on_a_page_that_is_never_loaded_again(begin: Begin)
     assert walk.page.evaluate("window.isTheSame"), "forms were sent by the script"
 
 
+@pytest.mark.long
 def test_a_dropped_folder_goes_on_where_it_stopped(
     begin: Begin, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -187,6 +188,7 @@ def test_a_session_follows_its_browser_to_another_network(begin: Begin) -> None:
     walk.sees("Nothing here yet")
 
 
+@pytest.mark.long
 def test_without_script_on_a_telephone(begin: Begin) -> None:
     walk = begin(java_script_enabled=False, viewport={"width": 390, "height": 844})
     walk.press("Menu")
@@ -202,6 +204,7 @@ def test_without_script_on_a_telephone(begin: Begin) -> None:
     walk.sees("Sign in to Atoll")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("proxy", ["nginx", pytest.param("apache", marks=pytest.mark.long)])
 def test_behind_the_proxies_of_the_manual(
     there: CloudApart, walks: Begin, proxy: str, tmp_path: Path

@@ -2,8 +2,6 @@
 
 from typing import Any
 
-import pytest
-
 from tests.identity.identity_cloud import IdentityCloud
 
 PAGED = (
@@ -48,7 +46,6 @@ async def test_names_are_taken_once(any_cloud: IdentityCloud) -> None:
     assert await everything(cloud) == before
 
 
-@pytest.mark.sample(database_url=["sqlite", "postgresql"])
 async def test_names_have_a_length(any_cloud: IdentityCloud) -> None:
     cloud = any_cloud
     longest = {
@@ -92,7 +89,6 @@ async def test_pages_that_make_no_sense(cloud: IdentityCloud) -> None:
             await refused(cloud, 400, "GET", f"/v3/{name}?{query}")
 
 
-@pytest.mark.sample(database_url=["sqlite", "postgresql"])
 async def test_null_is_what_was_not_said(any_cloud: IdentityCloud) -> None:
     """OpenStack's SDK sends every attribute, those that nobody gave as null."""
     admin = any_cloud.admin

@@ -31,7 +31,6 @@ async def ann_in_work(cloud: IdentityCloud) -> tuple[Any, Any]:
     return user, project
 
 
-@pytest.mark.sample(database_url=["sqlite", "postgresql"])
 async def test_scopes(any_cloud: IdentityCloud) -> None:
     cloud = any_cloud
     user, project = await ann_in_work(cloud)

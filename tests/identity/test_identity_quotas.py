@@ -2,13 +2,10 @@
 
 from pathlib import Path
 
-import pytest
-
 from tests.atoll.library.api import SERVICE as LIBRARY
 from tests.identity.identity_cloud import open_cloud
 
 
-@pytest.mark.sample(database_url=["sqlite", "postgresql"])
 async def test_a_declared_quota_is_an_operators_to_change(
     tmp_path: Path, database_url: str
 ) -> None:

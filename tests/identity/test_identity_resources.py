@@ -17,7 +17,6 @@ async def role(cloud: IdentityCloud, name: str) -> str:
     return str((found or [await cloud.admin.make(ROLES, "role", name=name)])[0]["id"])
 
 
-@pytest.mark.sample(database_url=["sqlite", "postgresql"])
 async def test_a_tree_of_projects(any_cloud: IdentityCloud) -> None:
     admin = any_cloud.admin
     top = await admin.make("/v3/projects", "project", name="top", color="red")
@@ -50,7 +49,6 @@ async def test_trees_have_a_depth(open_with: Callable[..., Any]) -> None:
         assert (await cloud.admin.ask("POST", "/v3/projects", third)).status == 403
 
 
-@pytest.mark.sample(database_url=["sqlite", "postgresql"])
 async def test_a_domain_goes_with_all_that_is_in_it(any_cloud: IdentityCloud) -> None:
     admin = any_cloud.admin
     domain = await admin.make("/v3/domains", "domain", name="there")
@@ -71,7 +69,6 @@ async def test_a_domain_goes_with_all_that_is_in_it(any_cloud: IdentityCloud) ->
     assert all(one.get("group") is None for one in assignments)
 
 
-@pytest.mark.sample(database_url=["sqlite", "postgresql"])
 async def test_roles_by_group_inheritance_and_implication(any_cloud: IdentityCloud) -> None:
     cloud, admin = any_cloud, any_cloud.admin
     top = await admin.make("/v3/projects", "project", name="top")

@@ -79,7 +79,6 @@ async def new_firm(cloud: IdentityCloud, name: str, url: str, **options: object)
     return Firm(cloud, domain["id"])
 
 
-@pytest.mark.sample(database_url=["sqlite", "postgresql"])
 async def test_people_of_another_server(any_cloud: IdentityCloud, url: str) -> None:
     """They get roles here, log in, and are known to storage workers."""
     cloud = any_cloud

@@ -39,6 +39,7 @@ async def test_an_unknown_filter_is_refused_by_name(cloud: IdentityCloud) -> Non
     assert answer.status == 400
 
 
+@pytest.mark.sample(database_url=["sqlite"])
 async def test_services_are_found_by_name(any_cloud: IdentityCloud) -> None:
     assert await names(any_cloud, "/v3/services?name=swift") == ["swift"]
     assert await names(any_cloud, "/v3/services?name=none") == []

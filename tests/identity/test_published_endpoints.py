@@ -3,8 +3,6 @@
 from pathlib import Path
 from typing import Any
 
-import pytest
-
 from tests.identity.identity_cloud import IdentityCloud, open_cloud
 
 PROXY = "https://cloud.example.org"
@@ -17,7 +15,6 @@ async def endpoints(cloud: IdentityCloud, type_: str) -> dict[str, Any]:
     return {one["interface"]: one for one in found}
 
 
-@pytest.mark.sample(database_url=["sqlite", "postgresql"])
 async def test_what_an_operator_changed_stays(tmp_path: Path, database_url: str) -> None:
     settings = {"database.url": database_url}
     async with open_cloud(tmp_path, settings) as cloud:

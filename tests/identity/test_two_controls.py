@@ -26,7 +26,6 @@ async def both(tmp_path: Path, shared_database_url: str) -> AsyncIterator[list[I
         yield clouds
 
 
-@pytest.mark.sample(shared_database_url=["postgresql"])
 async def test_each_knows_what_the_other_did(both: list[IdentityCloud]) -> None:
     one, two = both
     made = await one.admin.make("/v3/users", "user", name="ann", password="secret")

@@ -97,9 +97,9 @@ def begin_upload(cloud: ImageCloud, image: Any, head: str = "") -> socket.socket
     return sock
 
 
+@pytest.mark.long
 @pytest.mark.process
 @pytest.mark.parametrize("kind", ["cloud", "with_tls"])
-@pytest.mark.sample(kind=["with_tls"])
 def test_bytes_flow_while_the_control_process_stands_still(
     request: pytest.FixtureRequest, kind: str
 ) -> None:
@@ -121,6 +121,7 @@ def test_bytes_flow_while_the_control_process_stands_still(
     cloud.ask("GET", image["file"], stream=True).close()  # which is no error of the cloud's
 
 
+@pytest.mark.long
 def test_so_do_those_of_a_browser(with_tls: ImageCloud) -> None:
     cloud, origin = with_tls, with_tls.api.removesuffix("/image")
     image, control = cloud.create(), cloud.pid("control")
@@ -147,6 +148,7 @@ def count_sockets(pid: int) -> int:
     return sum(path.is_socket() for path in Path(f"/proc/{pid}/fd").iterdir())
 
 
+@pytest.mark.long
 def test_the_process_that_terminates_tls_keeps_nothing(with_tls: ImageCloud) -> None:
     cloud, image = with_tls, with_tls.create()
     with begin_upload(cloud, image):
@@ -161,6 +163,7 @@ def test_the_process_that_terminates_tls_keeps_nothing(with_tls: ImageCloud) -> 
     wait_for(lambda: count_sockets(pid) <= before)
 
 
+@pytest.mark.long
 def test_a_client_that_leaves_and_a_worker_that_dies(cloud: ImageCloud) -> None:
     image, before = cloud.create(), cloud.payload_files()
     begin_upload(cloud, image).close()
@@ -207,6 +210,7 @@ async def test_an_s3_endpoint_as_a_store(cloud: ImageCloud) -> None:
         await try_store(S3Store(world, url), held)
 
 
+@pytest.mark.long
 def test_the_catalogue_command(cloud: ImageCloud, web: WebServer, tmp_path: Path) -> None:
     sums = web.put("SUMS", hashlib.sha512(DISK).hexdigest().encode())
     (file := tmp_path / "own.toml").write_text(

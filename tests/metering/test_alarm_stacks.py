@@ -90,6 +90,7 @@ async def test_load_scales_a_group(heat):
         await user.do("POST", "/v2/alarms", {**alarm, "alarm_actions": [other]}, 400)
 
 
+@pytest.mark.long
 async def test_a_server_s_events_scale_a_group_within_the_time_constraints(tmp_path):
     rule = """event_type: compute.instance.%s.end
       query: [{field: traits.display_name, value: web}]

@@ -71,7 +71,7 @@ async def test_load_becomes_measures_that_never_decrease(tmp_path, monkeypatch):
                 await trio.sleep(0.02)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_a_rescue_disk_is_measured_apart_from_the_root_disk(tmp_path):
     async with heat_cloud(tmp_path, metering=SERVICE) as heat:
         await hosts_are_there(heat)

@@ -125,6 +125,7 @@ async def becomes(heat, expected):
             await trio.sleep(0.1)
 
 
+@pytest.mark.long
 @pytest.mark.process  # qemu-img
 async def test_the_bill_follows_each_resource(tmp_path):
     async with heat_cloud(tmp_path, metering=SERVICE, **{"load-balancer": OCTAVIA}) as heat:

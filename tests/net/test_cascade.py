@@ -18,7 +18,6 @@ async def everything(cloud: Neutron) -> dict[str, Any]:
     }
 
 
-@pytest.mark.sample(database_url=["sqlite", "postgresql"])
 async def test_it_tells_first_and_removes_in_order(tmp_path: Path, database_url: str) -> None:
     async with neutron(tmp_path, database_url=database_url) as cloud:
         alice, outside, host = (

@@ -17,7 +17,7 @@ def steps(cloud: Simulation) -> dict[str, int]:
     return found
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_other_projects_cost_nothing(tmp_path: Path) -> None:
     with closing(Simulation(tmp_path, ports_of_project=8)) as cloud:
         steps(cloud)  # the counts of prepared statements carry over

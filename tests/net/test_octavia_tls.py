@@ -66,6 +66,7 @@ def fetch(host: str, path: str, trusted: bytes) -> bytes:
     return b""
 
 
+@pytest.mark.long
 async def test_https_reaches_the_healthy_member(
     cloud: Neutron,  # noqa: F811
     files: dict[str, bytes],

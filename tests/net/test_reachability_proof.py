@@ -44,6 +44,7 @@ def _far() -> Iterator[None]:
     remove_namespace("far")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seeds", [FEW, *ALL], ids=str)
 async def test_verdicts_and_remedies_are_true(cloud: Neutron, seeds: Iterable[int]) -> None:  # noqa: F811
     outside, wrong = await cloud.outside(PUBLIC), []

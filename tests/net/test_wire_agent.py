@@ -205,6 +205,7 @@ def test_this_machine_can_have_networks() -> None:
     assert not subprocess.check_output(["nft", "list", "tables"])
 
 
+@pytest.mark.long
 async def test_control_hears_of_leases_guests_and_dead_hosts() -> None:
     port = guest_port(11, OPEN)
     async with running_agent(interval_s=3600) as control:

@@ -118,6 +118,7 @@ def test_members_share_the_load_while_they_are_healthy(wire: Lab) -> None:
     assert set(told()["members"].values()) == {"NO_MONITOR"}
 
 
+@pytest.mark.long
 def test_the_first_policy_that_fits_counts_and_text_stays_text(wire: Lab) -> None:
     odd = "-f \"$HOME\" 'a' #b \\ } || { always_true"
     second = Pool(id=id_(73), members=MEMBERS[1:])
@@ -162,6 +163,7 @@ def test_the_first_policy_that_fits_counts_and_text_stays_text(wire: Lab) -> Non
     assert get("/a.exe") == "403", "it goes on as it was"
 
 
+@pytest.mark.long
 def test_clients_stay_with_their_member(wire: Lab) -> None:
     with web_server(TWO, "two"):
         for kind, cookie in (
@@ -196,6 +198,7 @@ def test_tls_ends_at_the_balancer_by_name(wire: Lab) -> None:
     assert {path.stat().st_mode & 0o77 for path in files if "PRIVATE" in path.read_text()} == {0}
 
 
+@pytest.mark.long
 def test_connections_outlive_a_change_but_not_their_balancer(wire: Lab) -> None:
     listener, pool = replace(LISTENER, protocol="TCP"), Pool(id=POOL.id, members=MEMBERS[1:])
     reconcile(wire, balanced(listener, pool))
@@ -221,6 +224,7 @@ def test_a_member_is_no_way_into_the_host(wire: Lab) -> None:
         assert get() == "503"
 
 
+@pytest.mark.long
 def test_haproxy_takes_every_kind_of_pool_and_none(wire: Lab) -> None:
     member = replace(MEMBERS[0], is_backup=True, monitor_address=LAN_RANGE[12], monitor_port=81)
     for protocol, algorithm, kind in (
@@ -242,6 +246,7 @@ def test_haproxy_takes_every_kind_of_pool_and_none(wire: Lab) -> None:
     wire.reconcile(changed(ROUTER, balancers=(Balancer(id=BALANCER, address=LAN_RANGE[70]),)))
 
 
+@pytest.mark.long
 def test_a_balancer_needs_no_router_of_the_users(wire: Lab) -> None:
     """Control gives it one whose only address is the virtual IP."""
     leg = replace(inner_leg(70), addresses=(IPv4Interface("10.0.0.70/24"),))
@@ -361,6 +366,7 @@ def test_udp_is_balanced_by_the_kernel(wire: Lab) -> None:
         assert not udp.ask(client, within_s=SILENCE_S)
 
 
+@pytest.mark.long
 def test_udp_clients_go_to_the_member_with_the_fewest_flows(wire: Lab) -> None:
     least = replace(UDP_POOL, algorithm="LEAST_CONNECTIONS")
     with Datagrams() as udp:
@@ -372,6 +378,7 @@ def test_udp_clients_go_to_the_member_with_the_fewest_flows(wire: Lab) -> None:
         assert [udp.ask() for _ in range(10)] == [TWO] * 6 + [ONE, TWO] * 2
 
 
+@pytest.mark.long
 def test_udp_is_balanced_over_ipv6(wire: Lab) -> None:
     leg = replace(ROUTER.thing.legs[0], addresses=(ip_interface("fd00::1/64"),))
     pool = replace(UDP_POOL, members=(replace(MEMBERS[1], address=ip_address("fd00::12")),))
@@ -389,6 +396,7 @@ def test_udp_is_balanced_over_ipv6(wire: Lab) -> None:
         assert udp.ask(udp.client(ONE, "fd00::11"), ("fd00::70", 53)) == TWO
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", ["UDP-CONNECT", "HTTP", "PING"])
 def test_clients_of_udp_leave_a_member_that_fails(wire: Lab, kind: str) -> None:
     broken = {"monitor_address": LAN_RANGE[99]} if kind == "PING" else {"monitor_port": 81}

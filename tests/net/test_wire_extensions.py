@@ -66,6 +66,7 @@ async def scene(cloud: Neutron) -> AsyncIterator[Scene]:  # noqa: F811
         yield Scene(cloud, stack)
 
 
+@pytest.mark.long
 async def test_a_firewall_ends_what_it_forbids_and_nothing_else(scene: Scene) -> None:
     alice, b = scene.alice, "10.2.0.9"
     near, far = await scene.guest("a", "10.1.0.9/24"), await scene.guest("b", f"{b}/24")

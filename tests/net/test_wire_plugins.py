@@ -41,7 +41,10 @@ from tests.net.traffic import (
 
 pytestmark = [pytest.mark.slow, pytest.mark.sandbox]
 
-OURS = ["linuxbridge", "openvswitch", pytest.param("expedited", marks=pytest.mark.long)]
+OURS = [
+    "linuxbridge",
+    *(pytest.param(name, marks=pytest.mark.long) for name in ("openvswitch", "expedited")),
+]
 PLUGINS = os.environ.get("ATOLL_TEST_PLUGINS", "").split() or OURS
 STRANGER = "host3"
 """A machine on both switches that is no host of the cloud."""
@@ -124,6 +127,7 @@ def test_a_local_ip_leads_to_a_port_whose_groups_allow_it(hosts: Hosts) -> None:
     assert inside(host.name, host.host.drift) == {}
 
 
+@pytest.mark.long
 def test_a_guest_moves_and_a_host_leaves_no_trace(hosts: Hosts) -> None:
     before = ip("host1", "address show label eth* scope global", "route")
     staying, moving = guest_port(11, OPEN), guest_port(12, OPEN)

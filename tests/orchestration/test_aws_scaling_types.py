@@ -63,7 +63,7 @@ async def keep_scaling(service):
         await trio.sleep(0.1)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_a_stacks_group_still_scales_after_an_update(tmp_path, monkeypatch, applied):
     async with open_stacks(tmp_path, monkeypatch, **SERVICES) as stacks:
         site = stacks.site

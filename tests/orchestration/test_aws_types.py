@@ -72,6 +72,7 @@ def network(is_second):
     }
 
 
+@pytest.mark.long
 async def test_a_network_changes_in_place(stacks):
     ec2 = stacks.site.ec2
     await stacks.create(body(network(False)), Tags=[{"Key": "old", "Value": "a/b, c"}])

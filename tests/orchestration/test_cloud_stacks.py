@@ -176,6 +176,7 @@ def test_a_container_by_the_command_line(cloud: RunningCloud, tmp_path: Path) ->
     assert "box" not in run("list")
 
 
+@pytest.mark.long
 def test_a_stack_of_an_iam_user_has_only_that_users_rights(cloud: RunningCloud) -> None:
     iam, variables = client(cloud, "iam"), cloud.credentials()
     own_stacks = "arn:aws:cloudformation:*:*:stack/team-*/*"

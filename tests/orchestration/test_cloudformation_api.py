@@ -41,6 +41,7 @@ async def names_in_ssm(stacks):
     return {parameter["Name"] for parameter in listed["Parameters"]}
 
 
+@pytest.mark.long
 async def test_parameters_come_from_ssm_and_obey_rules(stacks):
     async def put(value):
         await stacks.site.ssm.do(
@@ -80,6 +81,7 @@ async def test_parameters_come_from_ssm_and_obey_rules(stacks):
     assert (await stacks.update({"UsePreviousTemplate": True}))["Values"] == {"O": "b b"}
 
 
+@pytest.mark.long
 async def test_states_and_events_are_cloudformations(stacks):
     await stacks.create(body({"A": HANDLE, "K": HANDLE | {"DeletionPolicy": "Retain"}}))
     before = len(await stacks.events())
@@ -176,6 +178,7 @@ def test_a_stack_policy_denies_what_it_does_not_allow():
     assert not policy.allows("Update:Modify", "A", "AWS::S3::Bucket")
 
 
+@pytest.mark.long
 async def test_a_creation_policy_waits_for_signals(stacks):
     async def start(name, **signal):
         waiting = resource("CloudFormation::WaitCondition") | {
@@ -211,6 +214,7 @@ async def test_a_creation_policy_waits_for_signals(stacks):
     assert "Failed to receive 1" in stack["StackStatusReason"]
 
 
+@pytest.mark.long
 async def test_a_change_set_creates_a_stack_that_keeps_its_role(stacks):
     role = await stacks.site.role("deploy", "cloudformation", allow("ssm:*"))
     key = await stacks.site.user("u", allow("cloudformation:*"))

@@ -22,6 +22,7 @@ async def plan(heat, name, template):
     return forms.ExecuteChangeSet(**named)
 
 
+@pytest.mark.long
 async def test_instances_and_volumes_grow_in_place(heat):
     def machine(flavor, size, **more):
         instance = {"ImageId": "small", "InstanceType": flavor, **more}
@@ -134,6 +135,7 @@ async def test_an_export_in_use_stays(alone):
     await exporter.delete()
 
 
+@pytest.mark.long
 async def test_an_export_in_use_does_not_change_through_an_attribute(heat):
     def exporting(name):
         output = {"Value": {"Fn::GetAtt": ["N", "name"]}, "Export": {"Name": "x"}}

@@ -25,6 +25,7 @@ async def heal(heat, stack, status="UPDATE_COMPLETE"):
     return {name for name, id_ in (await stack.ids()).items() if before.get(name) != id_}
 
 
+@pytest.mark.long
 async def test_a_group_replaces_servers_that_are_deleted_or_in_error(heat):
     launch = resource("AWS::AutoScaling::LaunchConfiguration", ImageId="small")
     launch["properties"]["InstanceType"] = "m1.nano"
@@ -68,6 +69,7 @@ async def test_a_failing_health_check_replaces_the_server_after_its_grace(
     assert len(realm.things) == 2
 
 
+@pytest.mark.long
 async def test_a_restart_policy_replaces_only_what_it_watches(alone, realm, monkeypatch):
     policy = resource("OS::Heat::HARestarter", InstanceId=ref("server"))
     template = hot({**MEMBER["resources"], "policy": policy})
@@ -113,6 +115,7 @@ class Full(dict):
         raise ConflictError("there is no capacity")
 
 
+@pytest.mark.long
 async def test_outputs_follow_a_signal_to_a_nested_group_after_an_update(alone, realm):
     group = resource("OS::Heat::AutoScalingGroup", min_size=1, max_size=2)
     group["properties"]["resource"] = resource("OS::Heat::None")
@@ -132,6 +135,7 @@ async def test_outputs_follow_a_signal_to_a_nested_group_after_an_update(alone, 
             await trio.sleep(0.05)
 
 
+@pytest.mark.long
 async def test_an_adopted_group_heals(alone, realm):
     group = resource("OS::Heat::AutoScalingGroup", min_size=1, max_size=1)
     group["properties"]["resource"] = resource("Test::Thing")
@@ -143,6 +147,7 @@ async def test_an_adopted_group_heals(alone, realm):
     assert await heal(alone, stack) == {"0"}
 
 
+@pytest.mark.long
 async def test_healing_does_not_finish_a_failed_restoration(alone, realm, monkeypatch):
     group = resource("OS::Heat::AutoScalingGroup", min_size=1, max_size=1)
     group["properties"]["resource"] = resource("Test::Thing")

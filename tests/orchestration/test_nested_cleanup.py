@@ -36,6 +36,7 @@ async def test_a_rollback_restores_the_volumes_of_nested_stacks(heat):
     assert (len(after), after & before) == (2, set())
 
 
+@pytest.mark.long
 async def test_dependents_are_deleted_first_across_stacks(alone):
     def tree(salt):
         def word(*needs):
@@ -55,6 +56,7 @@ def words(salt):
     return {"word": resource("OS::Heat::RandomString", salt=salt)}
 
 
+@pytest.mark.long
 async def test_a_rollback_does_not_read_an_overwritten_template(alone, monkeypatch):
     async def download(*_):
         return StoreAnswer(200, {}, str(hot(words(salt))).encode())
@@ -69,6 +71,7 @@ async def test_a_rollback_does_not_read_an_overwritten_template(alone, monkeypat
     assert await stack.ids() == before
 
 
+@pytest.mark.long
 async def test_a_failed_cleanup_is_not_rolled_back_and_is_retried(alone, monkeypatch):
     async def refuse(*_):
         raise ConflictError("it is in use")

@@ -63,6 +63,7 @@ async def test_a_rule_of_others_survives_a_rollback_and_an_adoption(heat):
     await tenant.at("network").get(f"/v2.0/security-group-rules/{rule}")
 
 
+@pytest.mark.long
 async def test_a_server_gets_the_subnet_and_groups_that_the_template_names(heat):
     tenant = heat.tenant
     net, *subnets = await network(tenant, "10.1.0.0/24", "10.2.0.0/24", "10.3.0.0/24")
@@ -119,6 +120,7 @@ async def test_healthy_resources_survive_a_failed_creation(heat):
     assert [name for name, id_ in (await stack.ids()).items() if id_ != ids[name]] == ["s"]
 
 
+@pytest.mark.long
 async def test_a_check_reaches_nested_stacks_and_the_update_replaces_only_what_is_gone(heat):
     tenant = heat.tenant
     group = resource("OS::Heat::ResourceGroup", count=2, resource_def=resource("OS::Neutron::Net"))

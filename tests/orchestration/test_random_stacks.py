@@ -152,8 +152,8 @@ class Trial:
         assert (await self.tenant.do("GET", "stacks?show_nested=true"))["stacks"] == []
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("first", range(0, 500, SEEDS_PER_CLOUD))
-@pytest.mark.sample(first=[0])
 async def test_histories_with_deaths(tmp_path, realm, monkeypatch, first):
     monkeypatch.setattr(resource_action, "POLL_S", 0.01)
     monkeypatch.setattr(runner, "POLL_S", 0.5)  # the API's facade cannot wake this engine

@@ -87,6 +87,7 @@ def network(*, vlan=10, route="10.7.0.0/24", kbps=1000, tags=("a",)):
     }
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("lost_responses")
 async def test_network_types_are_created_updated_and_deleted(heat):
     admin = await admin_of(heat)
@@ -164,6 +165,7 @@ def team(role="member", groups=("group",), specs=None):
     }
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("lost_responses")
 async def test_identity_types_are_created_updated_and_deleted(heat):
     admin = await admin_of(heat)
@@ -268,6 +270,7 @@ def balanced(weight=1, port=80, threshold=5):
     }
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("lost_responses")
 async def test_balancers_and_alarms_are_created_updated_and_deleted(tmp_path, monkeypatch):
     # No network agent runs here; tests/net covers how the status follows the host.

@@ -29,6 +29,7 @@ async def ports_of(tenant, server_id):
     return {port["id"]: port for port in listed["ports"]}
 
 
+@pytest.mark.long
 async def test_interfaces_follow_the_template(heat):
     tenant = heat.tenant
     pairs = {"allowed_address_pairs": [{"ip_address": "10.9.0.1"}]}
@@ -60,6 +61,7 @@ async def test_interfaces_follow_the_template(heat):
         await stack.refuses(site(**properties), words)
 
 
+@pytest.mark.long
 async def test_a_replacement_takes_the_ports_and_a_rollback_returns_them(heat):
     tenant = heat.tenant
     networks = [{"port": ref("port")}, {"network": ref("net"), "fixed_ip": "10.2.0.77"}]
@@ -105,6 +107,7 @@ async def test_a_volume_is_validated_and_made_read_only(heat):
     await stack.refuses(disk(size=1, image="small", source_volid=id_), "one source")
 
 
+@pytest.mark.long
 async def test_servers_and_volumes_are_suspended_and_restored(heat):
     tenant, compute = heat.tenant, heat.tenant.at("compute")
     backups = f"/v3/{tenant.project_id}/backups"
@@ -146,6 +149,7 @@ async def test_servers_and_volumes_are_suspended_and_restored(heat):
     assert await volumes(tenant) == {}
 
 
+@pytest.mark.long
 async def test_less_common_properties_reach_nova(heat):
     admin = await admin_of(heat)
     wan = resource("OS::Neutron::Subnet", network=ref("outside"), cidr="198.51.100.0/24")

@@ -79,7 +79,7 @@ def test_a_script_stays_a_script(tmp_path):
     ]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_configs_become_user_data(heat):
     settings = {"write_files": [{"path": "/a", "content": {"get_param": "key"}}], "ratio": 1.5}
     inner = resource("OS::Heat::MultipartMime", parts=[{"config": ref("cloud")}])
@@ -134,7 +134,7 @@ async def agent_of(heat, stack):
     return Agent(heat, await user_data_of(heat, server_id))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_a_deployment_runs_for_each_action(heat):
     tenant = heat.tenant
     stack = Stack(tenant, await tenant.create("s", deployed(path="/a")))
@@ -168,7 +168,7 @@ async def test_a_deployment_runs_for_each_action(heat):
         assert await tenant.do("GET", collection) == {collection: []}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_a_deployment_fails_when_its_stack_stops_waiting(heat):
     tenant = heat.tenant
     stack = Stack(tenant, await tenant.create("s", deployed()))
@@ -181,7 +181,7 @@ async def test_a_deployment_fails_when_its_stack_stops_waiting(heat):
     assert deployment["status"] == "FAILED"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_a_group_collects_the_outputs(heat):
     template = deployed()
     template["resources"]["run"] = resource(

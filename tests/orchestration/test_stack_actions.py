@@ -45,6 +45,7 @@ async def clear(stack, name, hook):
     return status
 
 
+@pytest.mark.long
 async def test_hooks_pause_each_action(alone, realm):
     tenant, files = alone.tenant, {"part.yaml": json.dumps(hot({"inner": thing()}))}
     hooks = rules(**{"a*": {"hooks": ["post-create", "pre-update", "pre-delete"]}})
@@ -206,6 +207,7 @@ async def test_a_server_and_its_volume_are_suspended_and_restored(heat):
     assert len((await tenant.at("image").get("/v2/images"))["images"]) == 1
 
 
+@pytest.mark.long
 async def test_user_data_gets_the_signal_url_that_guests_reach(heat):
     heat.state.clients = replace(heat.state.clients, guest_url=guest_url("orchestration"))
     command = {"get_attr": ["handle", "curl_cli"]}
@@ -236,6 +238,7 @@ async def test_a_repeated_deletion_takes_a_new_final_snapshot(alone, realm, monk
     assert "written later" in realm.copies.values()
 
 
+@pytest.mark.long
 async def test_an_update_handle_awaits_new_signals_in_each_update(alone, realm):
     resources = {
         "handle": resource("OS::Heat::UpdateWaitConditionHandle"),

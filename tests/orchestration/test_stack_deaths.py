@@ -176,6 +176,7 @@ async def test_a_life_full_of_deaths(mortal: Mortal, seed: int) -> None:
     assert mortal.there() == []
 
 
+@pytest.mark.long
 async def test_nested_stacks_keep_old_resources_through_deaths(mortal: Mortal) -> None:
     def around(inner: dict[str, Any], **others: Any) -> dict[str, Any]:
         nested = {"type": Stack.type, "properties": {"template": str(inner)}}

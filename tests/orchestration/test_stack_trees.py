@@ -67,6 +67,7 @@ async def test_a_tree_beyond_a_limit_is_refused_at_once(alone: Heat) -> None:
     await alone.tenant.do("POST", "validate", {"template": template(it=nested(5))})
 
 
+@pytest.mark.long
 async def test_limits_hold_for_what_is_known_only_later(alone: Heat, monkeypatch) -> None:
     tenant, one = alone.tenant, {"get_attr": ["one", "value"]}
     itself = template(one=value(1), again=group(one, {"type": "itself.json"}))
@@ -121,6 +122,7 @@ async def test_deletion_first_stops_the_whole_tree(alone: Heat, stubborn: Stubbo
     assert await statuses(tenant) == []
 
 
+@pytest.mark.long
 async def test_a_failed_deletion_can_be_repeated(alone: Heat, stubborn: Stubborn) -> None:
     tenant, stubborn.is_deletable = alone.tenant, False
     path = await tenant.create("a", template(it=nested(2, {"type": Stubborn.type})))
@@ -130,6 +132,7 @@ async def test_a_failed_deletion_can_be_repeated(alone: Heat, stubborn: Stubborn
     await delete(tenant, path)
 
 
+@pytest.mark.long
 async def test_bad_properties_do_not_stop_a_deletion(heat: Heat) -> None:
     bad = {"get_attr": ["bad", "value"]}  # no check before the creation can see it
     instance = {"ImageId": "small", "InstanceType": "m1.nano", "UserData": bad}
@@ -183,6 +186,7 @@ async def test_projects_take_turns_off_the_event_loop(alone: Heat) -> None:
     assert order.index("other") < 2
 
 
+@pytest.mark.sample(database_url=["sqlite"])
 async def test_every_database_can_measure_a_tree(tmp_path, database_url: str) -> None:
     async with heat_cloud(
         tmp_path, has_hosts=False, settings={"database.url": database_url}

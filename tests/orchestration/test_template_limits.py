@@ -111,7 +111,7 @@ def test_a_refusal_is_quick_and_names_the_limit(name):
     capped(refuse, cpu_s=3)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_large_inputs_take_linear_time():
     many = [[n] for n in range(10_000)]
     twice = "{" + "".join(f'"{n}":0,' for n in range(30_000)) + '"29999":0}'
@@ -234,7 +234,7 @@ def places(value):
             yield from places(value[key])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_fuzzed_structures():
     """Any value in any place is evaluated or refused; changing text rarely gets that far."""
     odd = [None, True, -1, 10**400, 1.5, "", "--1", "²", "a", [], [[]], [1, 2], {}, {"a": {}}]
@@ -261,7 +261,7 @@ def test_fuzzed_structures():
     capped(work)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.timing
 async def test_tokens_are_issued_quickly_beside_expensive_templates(alone):
     tenant, cloud = alone.tenant, alone.cloud

@@ -44,6 +44,7 @@ def site(networks="a", **properties):
     return hot({**resources, "server": resource("OS::Nova::Server", **server | properties)})
 
 
+@pytest.mark.long
 async def test_a_server_survives_updates(heat):
     tenant, images = heat.tenant, heat.tenant.at("image")
     stack = await Stack.create(tenant, site())
@@ -115,6 +116,7 @@ def group(salt="a", policy=None, **properties):
     return hot({"all": {**found, "update_policy": policy}})
 
 
+@pytest.mark.long
 async def test_removal_policies_choose_the_member(alone):
     def with_refs(**properties):
         refs = {"value": {"get_attr": ["all", "refs_map"]}}
@@ -128,6 +130,7 @@ async def test_removal_policies_choose_the_member(alone):
     assert list((await alone.tenant.outputs(stack.path))["refs"]) == ["1", "3", "4"]
 
 
+@pytest.mark.long
 async def test_members_change_in_batches(alone):
     policy = {
         "batch_create": {"max_batch_size": 1},
@@ -143,6 +146,7 @@ async def test_members_change_in_batches(alone):
     assert steps == ["C0", "C1", "C2", "C0", "D0", "C1", "D1", "D2"]
 
 
+@pytest.mark.long
 async def test_a_scaling_group_loses_its_oldest_members(alone):
     def scaled(size):
         member = resource("OS::Heat::RandomString")
@@ -155,6 +159,7 @@ async def test_a_scaling_group_loses_its_oldest_members(alone):
     assert await stack.ids() == {name: before[name] for name in ("all", "1")}
 
 
+@pytest.mark.long
 async def test_nested_stacks_are_updated_in_place(alone):
     kept = {"kept": resource("OS::Heat::RandomString")}
     failing = hot({**kept, "broken": {**BROKEN, "depends_on": "kept"}})
@@ -171,6 +176,7 @@ async def test_nested_stacks_are_updated_in_place(alone):
     assert (await stack.ids())["kept"] == first
 
 
+@pytest.mark.long
 async def test_a_refusal_in_a_group_comes_before_any_change(heat):
     def disks(size):
         members = resource(
@@ -246,6 +252,7 @@ async def test_a_stack_of_an_earlier_release_with_ignored_policies_stays_usable(
     await stack.delete()
 
 
+@pytest.mark.long
 async def test_custom_constraints_are_checked_or_refused(heat):
     def constrained(name, value):
         declared = {

@@ -162,7 +162,7 @@ def test_third_party_imports_are_declared() -> None:
     assert not foreign
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("command", [name for name in COMMANDS if name != "ring"])
 def test_every_command_has_help(command: str) -> None:
     done = subprocess.run(

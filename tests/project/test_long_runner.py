@@ -94,6 +94,7 @@ def repository(tmp_path):
     return repository
 
 
+@pytest.mark.long
 def test_only_parts_without_a_valid_result_run(repository, tmp_path):
     first = repository.commit(FILES)
     (tmp_path / "break-a").touch()
@@ -114,6 +115,7 @@ def test_only_parts_without_a_valid_result_run(repository, tmp_path):
     assert "xml is missing" in (repository.path / "build/long/tests/test_a.py.log").read_text()
 
 
+@pytest.mark.long
 def test_another_clone_finishes_an_interrupted_run_while_work_goes_on(repository, tmp_path):
     first = repository.commit(FILES)
     (tmp_path / "hold-b").touch()

@@ -16,7 +16,7 @@ HERE = Path(__file__).parent
     params=[
         pytest.param("one", marks=pytest.mark.smoke),
         # The nodes' ports are stored, and other tests' connections could have them.
-        pytest.param("four", marks=pytest.mark.sandbox),
+        pytest.param("four", marks=[pytest.mark.sandbox, pytest.mark.long]),
     ]
 )
 @needs("process")

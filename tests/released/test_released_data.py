@@ -71,6 +71,7 @@ def test_the_audit_accepts_the_rows_of_a_release(cloud):
     assert [event for event in cloud.events() if "listing row is wrong" in event["event"]] == []
 
 
+@pytest.mark.long
 def test_imports_continue(cloud, facts):
     stored_cluster.check_imports(cloud, facts)
     for node in range(4):
@@ -81,6 +82,7 @@ def test_imports_continue(cloud, facts):
     stored_cluster.check_imports(cloud, facts)
 
 
+@pytest.mark.long
 def test_a_standby_site_goes_on_following(tmp_path):
     folder = stored.unpack(Path(__file__).with_name("d155c9b8") / "sites.tar.xz", tmp_path)
     with stored_formats.running_sites(folder) as sites:

@@ -148,6 +148,7 @@ def change_one(builder: Builder, kind: str, spot: Spot) -> None:
         builder.set_weight(3, 150.0 if kind == "more weight" else 50.0)
 
 
+@pytest.mark.sample(seed=[0])
 @pytest.mark.parametrize("kind", ONE_CHANGE)
 @pytest.mark.parametrize(
     "places", [grid(1, 1, 12, 1), grid(1, 5, 2, 3), grid(5, 2, 2, 2)], ids=["flat", "zones", "deep"]

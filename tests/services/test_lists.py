@@ -97,6 +97,7 @@ async def ignored(tenant, name, path, listing):
     return names
 
 
+@pytest.mark.long
 async def test_every_declared_filter_has_an_effect(tmp_path):
     more = {name: DECLARATIONS[name] for name in ("load-balancer", "placement", "orchestration")}
     async with two_tenants(tmp_path, **more) as (cloud, owner, _):

@@ -177,7 +177,7 @@ async def test_revoked_access_stays_revoked(tmp_path):
     other.roster.close()
 
 
-@pytest.mark.sample(is_older_than_the_driver=[True])
+@pytest.mark.long
 @pytest.mark.parametrize("is_older_than_the_driver", [False, True])
 async def test_users_of_the_driver_kvs_stay_revoked(tmp_path, is_older_than_the_driver):
     async def working():
@@ -407,6 +407,7 @@ async def test_a_copy_from_amid_a_migration_leaves_the_disk_with_its_volume(tmp_
         assert set(await site.disks.find()) == {disk_id}
 
 
+@pytest.mark.long
 async def test_encrypted_disks_keep_their_type(tmp_path, monkeypatch):
     async def stored_disks(_restoration):
         return set(await site.disks.find())

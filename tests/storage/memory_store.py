@@ -6,6 +6,7 @@ import random
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 
 import trio
@@ -68,13 +69,18 @@ class BytesBody:
 
 
 def build_ring(devices: int, replicas: int, power: int = 4) -> Ring:
+    return Ring.load(_ring_file(devices, replicas, power))
+
+
+@cache
+def _ring_file(devices: int, replicas: int, power: int) -> bytes:
     builder = Builder(power, replicas)
     for number in range(devices):
         builder.add_device(
             region=1, zone=1, node="127.0.0.1", port=6200, device=f"d{number}", weight=1.0
         )
     builder.rebalance(1, 0.0)
-    return Ring.load(builder.dump())
+    return builder.dump()
 
 
 @asynccontextmanager

@@ -45,6 +45,7 @@ def follow(page: Path, folder: Path, up_flags: str = "") -> None:
         assert matches(expected, output), (command, output)
 
 
+@pytest.mark.long
 def test_first_bucket(tmp_path: Path) -> None:
     follow(TUTORIALS / "first-bucket.md", tmp_path)
 

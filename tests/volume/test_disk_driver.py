@@ -163,6 +163,7 @@ async def test_shared_disks_are_cloned_together_and_compared(driver: Driver) -> 
     assert new[0]
 
 
+@pytest.mark.long
 @served
 async def test_limits_slow_a_client_down(driver: Driver) -> None:
     await driver.create(disk := new_id(), MIB)

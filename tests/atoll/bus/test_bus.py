@@ -193,7 +193,7 @@ async def test_a_full_queue_refuses(bus: Bus) -> None:
         await bus.cast(f"{OWN}.full", {})
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.timing
 async def test_a_broker_that_restarts_loses_nothing(
     broker: RabbitMQ, nursery: trio.Nursery
@@ -229,7 +229,7 @@ async def _double(message: Message) -> dict[str, int]:
     return {"n": 2 * message.body["n"]}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_a_changed_limit_and_new_brokers_stop_nobody(
     broker: RabbitMQ, nursery: trio.Nursery
 ) -> None:
@@ -243,7 +243,7 @@ async def test_a_changed_limit_and_new_brokers_stop_nobody(
             serving.cancel_scope.cancel()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.timing
 async def test_a_receiver_that_was_frozen_gets_no_expired_call(
     broker: RabbitMQ, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
@@ -269,7 +269,7 @@ async def test_a_receiver_that_was_frozen_gets_no_expired_call(
         assert {"n": 1} not in bodies
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.timing
 async def test_a_slow_connect_is_not_taken_for_a_freeze(broker: RabbitMQ) -> None:
     class SlowLink(Link):
@@ -282,7 +282,7 @@ async def test_a_slow_connect_is_not_taken_for_a_freeze(broker: RabbitMQ) -> Non
         assert await link.run(lambda connection: connection) is first
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.timing
 async def test_a_slow_subscription_is_not_taken_for_a_freeze(
     broker: RabbitMQ, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
@@ -308,7 +308,7 @@ async def test_a_slow_subscription_is_not_taken_for_a_freeze(
         assert len(set(connections)) == 2
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.timing
 async def test_a_freeze_during_a_call_drops_the_connection(broker: RabbitMQ) -> None:
     """Closing its channels is what keeps the bus from handling the messages that it read."""

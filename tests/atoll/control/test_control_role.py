@@ -70,6 +70,7 @@ def test_services_run_beside_the_store_and_stop_gracefully(cloud: RunningCloud) 
     assert cloud.wait() == 0
 
 
+@pytest.mark.long
 def test_rules_change_while_it_runs(cloud: RunningCloud, tmp_path: Path) -> None:
     rules = tmp_path / "rules.toml"
     rules.write_text("")
@@ -131,6 +132,7 @@ def ask(
     return told
 
 
+@pytest.mark.long
 def test_administrators_have_an_address_of_their_own(cloud: RunningCloud) -> None:
     own = f"127.0.0.1:{free_port()}"
     flags = ("--workers", "1", "--services", "identity")
@@ -163,6 +165,7 @@ def can_connect(address: tuple[str, int]) -> bool:
         return client.connect_ex(address) == 0
 
 
+@pytest.mark.long
 def test_tls_and_the_store_alone(cloud: RunningCloud, tmp_path: Path) -> None:
     authority = trustme.CA()
     certificate = authority.issue_cert("127.0.0.1")

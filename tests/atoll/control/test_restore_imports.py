@@ -23,7 +23,7 @@ trio.run(restore.restore, site, None, print)
 """
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_services_are_imported_before_they_are_stopped():
     output = subprocess.check_output([sys.executable, "-c", PROGRAM], text=True, timeout=120)
     assert output == "missing:\n"

@@ -149,6 +149,7 @@ async def test_readers_see_a_snapshot_and_do_not_wait_for_writers(database: Data
     assert await database.read(names) == ["b"]
 
 
+@pytest.mark.sample(database_url=["sqlite"])
 @pytest.mark.slow
 @pytest.mark.timing
 async def test_a_statement_ends_at_its_deadline(impatient: Database) -> None:
@@ -165,6 +166,7 @@ async def test_a_statement_ends_at_its_deadline(impatient: Database) -> None:
     assert await impatient.read(names) == []
 
 
+@pytest.mark.sample(database_url=["sqlite"])
 @pytest.mark.slow
 @pytest.mark.timing
 async def test_a_caller_that_gets_no_turn_gets_an_error(impatient: Database) -> None:

@@ -48,6 +48,7 @@ async def test_one_process_holds_a_lock_at_a_time(processes, nursery, monkeypatc
     assert counted == list(range(6))
 
 
+@pytest.mark.long
 @pytest.mark.timing
 async def test_a_lease_lasts_while_it_is_renewed_and_no_longer(processes, nursery):
     async def hold(task_status):
@@ -75,6 +76,7 @@ async def test_a_lease_lasts_while_it_is_renewed_and_no_longer(processes, nurser
     assert events == ["cancelled"]
 
 
+@pytest.mark.long
 @pytest.mark.timing
 async def test_only_the_leader_runs_exclusive_duties(processes, nursery, monkeypatch):
     async def until(condition):

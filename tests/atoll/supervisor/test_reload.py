@@ -44,6 +44,7 @@ def test_a_log_that_was_moved_away(cloud: Cloud) -> None:
     assert log.stat().st_mode & 0o077 == 0
 
 
+@pytest.mark.long
 def test_a_cloud_ends_with_the_terminal_that_it_runs_in(cloud: Cloud) -> None:
     ours, theirs = os.openpty()
     process = cloud.start_at(theirs)
@@ -54,6 +55,7 @@ def test_a_cloud_ends_with_the_terminal_that_it_runs_in(cloud: Cloud) -> None:
     assert ("leave", "worker-0") in cloud.story()
 
 
+@pytest.mark.long
 def test_but_not_behind_nohup(cloud: Cloud) -> None:
     ours, theirs = os.openpty()
     process = cloud.start_at(theirs, "nohup")

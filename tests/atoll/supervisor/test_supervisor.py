@@ -51,6 +51,7 @@ def test_up_starts_in_order_and_stops_in_reverse(cloud: Cloud) -> None:
     assert not cloud.leftovers()
 
 
+@pytest.mark.long
 def test_second_up_prints_the_screen_again(cloud: Cloud) -> None:
     first = cloud.up()
     supervisor = cloud.supervisor()
@@ -62,6 +63,7 @@ def test_second_up_prints_the_screen_again(cloud: Cloud) -> None:
     assert re.fullmatch(r"atoll: a cloud already runs on .*\n", foreground.stderr)
 
 
+@pytest.mark.long
 def test_second_start_finds_the_folder_as_it_was(cloud: Cloud) -> None:
     cloud.up()
     (cloud.folder.root / "kept").write_text("kept")
@@ -71,6 +73,7 @@ def test_second_start_finds_the_folder_as_it_was(cloud: Cloud) -> None:
     assert cloud.folder.root.stat().st_mode & 0o077 == 0
 
 
+@pytest.mark.long
 def test_status_shows_what_roles_report(cloud: Cloud) -> None:
     cloud.up()
     wait_for(lambda: cloud.role("disk-0")["status"] == {"objects": 7})
@@ -91,6 +94,7 @@ def test_dead_worker_comes_back_with_its_queue(cloud: Cloud) -> None:
     assert '"reason": "ended by SIGKILL"' in cloud.folder.log.read_text()
 
 
+@pytest.mark.sample(name=["disk-0"])
 @pytest.mark.parametrize("name", ["disk-0", "keeper-0"])
 def test_killed_role_is_restarted(cloud: Cloud, name: str) -> None:
     cloud.up()
@@ -113,7 +117,7 @@ def test_request_under_way_is_finished(cloud: Cloud) -> None:
 
 
 @pytest.mark.parametrize("round_", range(3))
-@pytest.mark.sample(round_=[0, 2])
+@pytest.mark.sample(round_=[2])
 def test_killed_supervisor_takes_its_roles_along(cloud: Cloud, round_: int) -> None:
     cloud.up("--workers", "2")
     supervisor = cloud.supervisor()
@@ -175,6 +179,7 @@ def test_role_that_is_never_ready_is_replaced(cloud: Cloud) -> None:
     assert "not up after 0.8 s: late-0" in done.stderr
 
 
+@pytest.mark.long
 @pytest.mark.timing
 def test_slow_service_does_not_stop_the_workers(cloud: Cloud) -> None:
     first = cloud.up("--set", "toy.slow_service=true", "--set", "supervisor.ready_deadline_s=4")
@@ -324,6 +329,7 @@ def test_bad_input_is_one_line(cloud: Cloud, flags: list[str], line: str) -> Non
     assert line in errors[0]
 
 
+@pytest.mark.long
 @pytest.mark.root
 def test_full_disk_stops_neither_cloud_nor_start(small_disk: Path, cloud: Cloud) -> None:
     cloud.up()

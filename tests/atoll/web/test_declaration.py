@@ -74,6 +74,7 @@ def control_port(cloud: RunningCloud) -> int:
     return int(wait_for(lambda: cloud.role("control")["status"].get("port")))
 
 
+@pytest.mark.long
 def test_a_service_is_found_and_its_things_go_with_their_project(cloud: RunningCloud) -> None:
     admin = Client(cloud, "admin")
     project = {"project": {"name": "doomed"}}

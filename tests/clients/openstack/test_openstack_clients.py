@@ -112,6 +112,7 @@ def s3_client(cloud: RunningCloud, key: dict[str, str]) -> Any:
     )
 
 
+@pytest.mark.long
 def test_access_keys_sign_at_once_and_end_at_once(cloud: RunningCloud) -> None:
     (line,) = openstack(cloud, "ec2 credentials create -f json --noindent")
     s3 = s3_client(cloud, json.loads(line))
@@ -130,6 +131,7 @@ def test_an_account_tells_its_users_of_their_domain(cloud: RunningCloud) -> None
     assert answer.headers["X-Account-Project-Domain-Id"] == "default"
 
 
+@pytest.mark.long
 def test_the_data_path_goes_on_without_identity(cloud: RunningCloud) -> None:
     """Through a rotation of keys, and while the control process is dead."""
     answer = token_for(cloud)
@@ -196,6 +198,7 @@ def test_access_rules_name_projects_and_users(cloud: RunningCloud) -> None:
     assert requests.put(store + "2", headers=eve, timeout=30).status_code == 403
 
 
+@pytest.mark.long
 def test_a_deleted_project_leaves_nothing_in_the_store(cloud: RunningCloud) -> None:
     api = cloud.credentials()["OS_AUTH_URL"]
     admin = {"x-auth-token": token_for(cloud).headers["x-subject-token"]}

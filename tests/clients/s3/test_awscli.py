@@ -34,6 +34,7 @@ def aws(bench: Bench, client: str) -> Command:
     return lambda *arguments, **how: bench.run(program, *arguments, **how)
 
 
+@pytest.mark.long
 @both("sync", "listing", "bulk_delete")
 def test_a_tree_goes_up_and_comes_down(aws: Command, bench: Bench, bucket: str) -> None:
     make_tree(bench.folder / "tree")

@@ -33,6 +33,9 @@ def features_of(program: str) -> list[str]:
         for feature in features_of(program)
     ],
 )
-@pytest.mark.sample(client=["boto3", "minio", "pyarrow", "deltalake"])
+@pytest.mark.sample(
+    client=["boto3", "minio", "pyarrow", "deltalake"],
+    feature=["objects", "multipart_upload", "delta_lake"],
+)
 def test_program(bench: Bench, client: str, feature: str, bucket: str) -> None:
     bench.run_program(client, RUNS[client], feature, bucket)

@@ -49,6 +49,7 @@ def test_a_tree_is_synced_and_checked(rclone: Command, bench: Bench, bucket: str
     assert rclone("lsf", "-R", f"atoll:{bucket}") == ""
 
 
+@pytest.mark.long
 @pytest.mark.proves("rclone", "multipart_upload", "multipart_download", "copy", "unknown_length")
 def test_a_large_file(rclone: Command, bench: Bench, s3: Any, bucket: str) -> None:
     body = random_bytes(17 * MIB + 1)

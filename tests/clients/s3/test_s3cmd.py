@@ -42,6 +42,7 @@ def status_of(url: str) -> int:
             return error.code
 
 
+@pytest.mark.long
 @pytest.mark.proves("s3cmd", "sync", "listing", "bulk_delete")
 def test_a_tree_goes_up_and_comes_down(s3cmd: Command, bench: Bench, bucket: str) -> None:
     make_tree(bench.folder / "tree")
@@ -74,6 +75,7 @@ def test_a_large_file(s3cmd: Command, bench: Bench, s3: Any, bucket: str) -> Non
     assert s3cmd("multipart", f"s3://{bucket}").count("\n") <= 2  # no upload is left
 
 
+@pytest.mark.long
 @pytest.mark.proves("s3cmd", "acls", "bucket_policies", "lifecycle_rules")
 def test_who_may_read(s3cmd: Command, bench: Bench, bucket: str) -> None:
     (bench.folder / "one").write_text("one")

@@ -100,6 +100,7 @@ def test_objects(connection: Connection, container: str) -> None:
         connection.head_object(container, "copy")
 
 
+@pytest.mark.long
 @pytest.mark.proves("swiftclient", "segments")
 def test_a_file_in_segments(cloud: RunningCloud, tmp_path: Path, container: str) -> None:
     content = random.Random(0).randbytes(1_000_000)
@@ -113,6 +114,7 @@ def test_a_file_in_segments(cloud: RunningCloud, tmp_path: Path, container: str)
     assert swift(cloud, tmp_path, "list", f"{container}_segments") == ""
 
 
+@pytest.mark.long
 @pytest.mark.proves("swiftclient", "segments")
 def test_a_file_in_segments_with_a_static_manifest(
     cloud: RunningCloud, tmp_path: Path, connection: Connection, container: str
@@ -131,6 +133,7 @@ def test_a_file_in_segments_with_a_static_manifest(
     assert swift(cloud, tmp_path, "list", f"{container}_segments") == ""
 
 
+@pytest.mark.long
 @pytest.mark.proves("swiftclient", "versions")
 def test_versions(cloud: RunningCloud, tmp_path: Path, container: str) -> None:
     swift(cloud, tmp_path, "post", container, "-H", "X-Versions-Enabled: true")
@@ -146,6 +149,7 @@ def test_versions(cloud: RunningCloud, tmp_path: Path, container: str) -> None:
     assert (tmp_path / "file").read_text() == "one"
 
 
+@pytest.mark.long
 @pytest.mark.proves("swiftclient", "older_versions")
 @pytest.mark.parametrize("flag", ["X-Versions-Location", "X-History-Location"])
 def test_older_versions_in_their_own_container(

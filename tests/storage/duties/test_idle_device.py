@@ -29,7 +29,7 @@ async def fill(store):
             await store.put_object(container, str(size_bytes), Attributes("a/b", {}, {}), body)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_an_idle_device_is_read_only_by_its_audit(monkeypatch):
     settings = replace(clusters.SETTINGS[-1], audit_interval_s=86400)
     monkeypatch.setattr(clusters, "SETTINGS", (*clusters.SETTINGS[:-1], settings))

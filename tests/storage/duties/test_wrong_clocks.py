@@ -82,6 +82,7 @@ async def put_slowly(scene, meanwhile):
     await scene.worker.call(run)
 
 
+@pytest.mark.sample(shape=[ONE, FOUR])
 @pytest.mark.parametrize("restart", ["", "keeper"])
 @pytest.mark.parametrize("shape", [ONE, TWO, FOUR], ids=["one", "two", "four"])
 def test_a_clock_that_jumps_ahead_spares_a_running_put(shape, restart):

@@ -79,6 +79,7 @@ EDITS: dict[str, Callable[[Builder], None]] = {
 }
 
 
+@pytest.mark.sample(seed=[0])
 @pytest.mark.slow
 @pytest.mark.parametrize("name", EDITS)
 @pytest.mark.parametrize("seed", range(2))

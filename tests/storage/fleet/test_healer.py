@@ -121,6 +121,7 @@ def test_the_copies_and_fragments_of_a_dead_leader_are_rebuilt():
     play(Shape(5, 1, 3, 1, coded=(2, 2)), story)
 
 
+@pytest.mark.long
 def test_the_steps_after_filling_do_not_wait_for_the_usual_intervals(monkeypatch):
     monkeypatch.setattr(machine, "INTERVALS", Intervals())
 
@@ -135,6 +136,7 @@ def test_the_steps_after_filling_do_not_wait_for_the_usual_intervals(monkeypatch
     play(Shape(4, 1, 3, 1), story)
 
 
+@pytest.mark.long
 def test_a_drain_ends_soon_after_replaced_fragments_may_be_dropped(monkeypatch):
     """Sweeps are repeated at doubling intervals, but not while a change waits for them."""
     monkeypatch.setattr(machine, "INTERVALS", Intervals())
@@ -160,6 +162,7 @@ def test_a_drain_ends_soon_after_replaced_fragments_may_be_dropped(monkeypatch):
     play(Shape(5, 1, 3, 1, coded=(2, 2)), story)
 
 
+@pytest.mark.long
 def test_a_second_death_does_not_block_the_repair():
     async def story(scene):
         kill(scene, 1)
@@ -172,6 +175,7 @@ def test_a_second_death_does_not_block_the_repair():
     play(Shape(7, 1, 5, 1), story)
 
 
+@pytest.mark.long
 def test_a_newcomer_that_dies_during_a_repair_soon_loses_its_vote():
     async def story(scene):
         kill(scene, 1)
@@ -182,6 +186,7 @@ def test_a_newcomer_that_dies_during_a_repair_soon_loses_its_vote():
     play(Shape(6, 1, 5, 1), story)
 
 
+@pytest.mark.sample(slow_s=[2 * RECLAIM_AGE_S])
 @pytest.mark.parametrize("slow_s", [0, 2 * RECLAIM_AGE_S])
 def test_a_returning_device_is_taken_back_without_its_deleted_objects(slow_s):
     async def delete(store):
@@ -209,6 +214,7 @@ def test_a_returning_device_is_taken_back_without_its_deleted_objects(slow_s):
     play(Shape(4, 1, 3, 1), story)
 
 
+@pytest.mark.long
 def test_guards_hold_the_repair_back_and_an_operator_removes_the_node(monkeypatch):
     states = []
     real = healer.RepairState

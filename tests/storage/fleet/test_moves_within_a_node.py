@@ -19,7 +19,7 @@ NEW = 3
 @pytest.mark.parametrize("stage", [Stage.JOINING, Stage.PROVING], ids=lambda one: one.name)
 @pytest.mark.parametrize("victim", [0, 1], ids=["leader", "follower"])
 @pytest.mark.parametrize("is_emptied", [False, True], ids=["lighter", "emptied"])
-@pytest.mark.sample(victim=[0], is_emptied=[True])
+@pytest.mark.sample(victim=[0], is_emptied=[True], stage=[Stage.PROVING])
 def test_the_change_resumes_when_the_node_returns(monkeypatch, is_emptied, victim, stage):
     """Meanwhile it must step back, except if an emptied disk makes the decision record move."""
     monkeypatch.setattr(machine, "DUTIES", ("healer", "replicator"))

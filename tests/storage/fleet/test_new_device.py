@@ -227,6 +227,7 @@ def test_a_change_does_not_wait_for_a_whole_round_of_the_expirer(monkeypatch):
     play(Shape(3, 1, 3, 1), story)
 
 
+@pytest.mark.sample(duty=["sweeper"])
 @pytest.mark.parametrize(
     ("duty", "work"),
     [

@@ -29,6 +29,7 @@ PARTS = [distinct_bytes(size, seed=size) for size in (1500, 1000, 1)]
 UNTIL = datetime(2100, 1, 1, tzinfo=UTC)
 
 
+@pytest.mark.sample(store=[{}])
 @pytest.mark.parametrize(
     "store", [{}, {"devices": 5, "replicas": 3}, {"devices": 4, "policies": ["ec:2+1"]}]
 )
@@ -241,6 +242,7 @@ def drop(answer: Answer) -> None:
     raise ConnectionError
 
 
+@pytest.mark.sample(fault=[flip, drop])
 @pytest.mark.parametrize("fault", [flip, shorten, stall, drop])
 async def test_wrong_content_is_retried_named_and_never_stored(
     both: Migration, autojump_clock: MockClock, fault: Any

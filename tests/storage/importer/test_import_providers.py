@@ -46,6 +46,7 @@ async def fill(both, order, pause_s):
     both.tamper = tamper
 
 
+@pytest.mark.sample(pause_s=[0])
 @pytest.mark.parametrize("pause_s", [0, 1])
 @pytest.mark.parametrize("order", ORDERS)
 async def test_the_order_of_a_version_listing_does_not_matter(both, autojump_clock, order, pause_s):

@@ -20,6 +20,7 @@ def answering(part, status, body=b""):
     return tamper
 
 
+@pytest.mark.sample(status=[403, 200])
 @pytest.mark.parametrize("status", [403, 501, 404, 200])
 @pytest.mark.parametrize(
     ("query", "operation"),

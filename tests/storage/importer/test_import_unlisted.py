@@ -53,6 +53,7 @@ async def test_reads_fall_through_until_finish_and_what_they_found_is_copied(min
     assert minio.requests == []
 
 
+@pytest.mark.sample(minio=[True])
 async def test_named_keys_are_planned_copied_verified_and_followed(minio, autojump_clock):
     [plan] = await minio.operations.plan(await minio.job(), KEYS)
     assert plan.objects == 2

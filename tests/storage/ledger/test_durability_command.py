@@ -32,6 +32,7 @@ def make_store(data: Path, devices: int, replicas: int) -> None:
         device.open_index(device.read(), writable=True).close()
 
 
+@pytest.mark.sample(command=[durability])
 @pytest.mark.parametrize("command", [durability, fsck])
 @pytest.mark.parametrize("is_unmounted", [False, True])
 @pytest.mark.parametrize(("devices", "replicas", "exit_code"), [(1, 1, 3), (2, 1, 3), (2, 2, 0)])

@@ -109,7 +109,7 @@ async def test_the_loser_of_a_race_keeps_the_winners_bucket(monkeypatch):
         await root.call("HeadBucket", Bucket="own")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_only_the_current_key_signs_in(tmp_path, monkeypatch):
     monkeypatch.setattr(provisioned_login, "FOR_PEOPLE", provisioned_login.FOR_MACHINES)
     keys = [("root", "secret-1"), ("root", "secret-2"), ("admin", "secret-3"), ("new", "secret-4")]

@@ -109,6 +109,7 @@ async def test_a_slow_device_is_avoided_until_it_recovers(autojump_clock, policy
         assert network.requests[busiest] >= 0.9 * requests
 
 
+@pytest.mark.sample(clients=[20])
 @pytest.mark.slow
 @pytest.mark.parametrize("clients", [1, 20])
 @pytest.mark.parametrize("spread", [0.3, 1.5])
@@ -125,6 +126,7 @@ async def test_equal_devices_get_at_most_five_percent_more_requests(
     assert 2000 <= network.requests.total() <= 2100
 
 
+@pytest.mark.sample(policy=["ec:2+2"])
 @pytest.mark.slow
 @pytest.mark.parametrize("policy", ["3", "ec:2+2"])
 async def test_payloads_cost_at_most_five_percent_more_requests(autojump_clock, policy):

@@ -142,7 +142,7 @@ async def move_and_write(cluster: DistantCluster, _: ContainerRecord) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(6))
-@pytest.mark.sample(seed=[0, 1])
+@pytest.mark.sample(seed=[0])
 def test_nothing_is_lost_or_undone(seed: int) -> None:
     run(seed, WRITERS + 1, move_and_write, devices=6, policies=POLICIES)
 

@@ -388,7 +388,7 @@ async def write_on(cluster: QuotaCluster, process: Process, who: int, stop_s: fl
 @pytest.mark.slow
 @pytest.mark.parametrize("of_account", [False, True])
 @pytest.mark.parametrize("seed", range(6))
-@pytest.mark.sample(seed=[0])
+@pytest.mark.sample(seed=[0], of_account=[False])
 async def test_many_processes_never_pass_a_limit(
     seed: int, of_account: bool, autojump_clock: Autojump
 ) -> None:

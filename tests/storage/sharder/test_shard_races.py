@@ -104,6 +104,7 @@ def race(seed, steps):
     run(seed, 3, main, devices=devices, replicas=replicas)
 
 
+@pytest.mark.sample(seed=[0])
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 def test_no_name_is_lost_or_comes_back(seed):

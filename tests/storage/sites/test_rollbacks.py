@@ -83,6 +83,7 @@ async def test_a_restored_standby_catches_up(sites, comparisons, autojump_clock)
     assert await recovered(b) == {}
 
 
+@pytest.mark.sample(is_standby_down=[True])
 @pytest.mark.parametrize("is_standby_down", [False, True])
 async def test_what_a_restored_primary_lost_is_set_aside(
     sites, comparisons, monkeypatch, is_standby_down, autojump_clock
@@ -148,7 +149,7 @@ async def test_a_primary_is_restored_to_before_its_versioning(sites, autojump_cl
 
 
 @pytest.mark.parametrize("restored", ["primary", "standby"])
-@pytest.mark.sample(delay_s=[0.0, 0.3])
+@pytest.mark.sample(delay_s=[0.0, 0.3], restored=["primary"])
 @pytest.mark.parametrize("delay_s", [number / 10 for number in range(8)])
 async def test_a_restore_right_after_the_copy(sites, restored, delay_s, autojump_clock):
     a, b = sites
@@ -166,7 +167,7 @@ async def test_a_restore_right_after_the_copy(sites, restored, delay_s, autojump
     assert await b.get("between") == b"between" or await set_aside(b) == {b"between"}
 
 
-@pytest.mark.sample(seed=[0, 1])
+@pytest.mark.sample(seed=[0])
 @pytest.mark.parametrize("seed", range(20))
 async def test_restores_of_either_or_both_sites(sites, seed, autojump_clock):
     """Copies are also taken after a restore, so that they belong to different histories."""
@@ -232,6 +233,7 @@ async def test_a_switch_is_refused_before_the_keeper_has_noticed(sites, autojump
         await b.operations.check_switch()
 
 
+@pytest.mark.sample(is_drill=[False])
 @pytest.mark.parametrize("is_drill", [False, True])
 async def test_following_again_does_not_hide_a_restore(sites, is_drill, autojump_clock):
     a, b = sites
@@ -300,6 +302,7 @@ async def test_a_full_primary_is_still_followed(sites, monkeypatch, autojump_clo
     assert await b.get("deleted") == b"deleted"
 
 
+@pytest.mark.sample(older=["primary"])
 @pytest.mark.parametrize("older", ["primary", "primary's nodes", "standby"])
 async def test_an_older_site_works_and_is_compared_after_its_upgrade(
     sites, monkeypatch, older, autojump_clock

@@ -73,7 +73,7 @@ USERS = st.sampled_from(["test:tester", "test2:tester2", "test:tester3", "ops:ro
 REFUSED_AS_ABSENT = b"This server does not have "
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @settings(max_examples=300, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(st.lists(st.tuples(REQUEST, USERS), min_size=1, max_size=8), st.integers(0, 2**16))
 @example(

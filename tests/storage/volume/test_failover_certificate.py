@@ -15,6 +15,7 @@ from tests.storage.volume.test_quick_path import on_real_files
 pytestmark = pytest.mark.process
 
 
+@pytest.mark.long
 async def test_old_clients_reconnect_and_new_ones_refuse_old_keys(tmp_path, monkeypatch):
     async def enter(cluster, name):
         """Return a copy of the clients' folder, once the port uses the new certificate."""

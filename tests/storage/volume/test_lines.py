@@ -87,6 +87,7 @@ async def three_copies(folder, fault, seen):
             node.volumes.readers.expire(0)
 
 
+@pytest.mark.sample(blocks=[300])
 @pytest.mark.parametrize("fault", ["none", "flip", "cut", "wrong", "silence"])
 @pytest.mark.parametrize("blocks", [1, 300])
 async def test_a_flush_waits_for_a_second_copy(tmp_path, monkeypatch, fault, blocks):

@@ -212,9 +212,8 @@ async def test_a_map_stays_within_the_memory_budget(autojump_clock):
         assert volume.log.map.size_bytes <= budget.pages_max * BLOCK_BYTES < 150 * BLOCK_BYTES
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(("machines", "passes"), [(1, 1), (1, 5), (3, 5)])
-@pytest.mark.sample(passes=[1])
 async def test_no_write_waits_long_on_a_disk_that_is_80_percent_full(
     autojump_clock, machines, passes, monkeypatch
 ):

@@ -119,6 +119,7 @@ async def test_nothing_is_salvaged_while_one_copy_is_intact(autojump_clock: Mock
         assert await node.read() == ALL
 
 
+@pytest.mark.sample(seed=[0, 1, 2, 3])
 @pytest.mark.parametrize("seed", range(12))
 async def test_every_intact_write_survives_any_damage_of_the_tables(
     seed: int, autojump_clock: MockClock

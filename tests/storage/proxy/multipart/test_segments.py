@@ -215,6 +215,7 @@ async def test_a_damaged_manifest_is_lost(env: Env) -> None:
         await env.get("k")
 
 
+@pytest.mark.sample(env=[(4, 2)])
 async def test_a_manifest_that_needs_a_file_is_read_as_well(env: Env) -> None:
     data = random.Random(1).randbytes(3000)
     record = await put(env, "s", data)

@@ -91,6 +91,7 @@ def counting(name: str, counts: Counter[str]) -> Callable[..., object]:
     return ask
 
 
+@pytest.mark.sample(replicas=[3])
 @pytest.mark.parametrize("are_deleted", [False, True], ids=["versions", "tombstones"])
 @pytest.mark.parametrize("replicas", [1, 3])
 @pytest.mark.parametrize("act", [get, put, mark, drop, look])

@@ -42,6 +42,7 @@ async def target(server: RabbitMQ) -> AsyncIterator[Callable[[str], AmqpTarget]]
         await one.aclose()
 
 
+@pytest.mark.long
 @installed
 async def test_events_wait_in_a_queue(
     server: RabbitMQ, target: Callable[[str], AmqpTarget]
@@ -57,6 +58,7 @@ async def test_events_wait_in_a_queue(
         assert found[0].properties["content_type"] == "application/json"
 
 
+@pytest.mark.long
 @installed
 async def test_an_exchange_is_declared_where_its_type_is_named(
     server: RabbitMQ, target: Callable[[str], AmqpTarget]
@@ -70,6 +72,7 @@ async def test_an_exchange_is_declared_where_its_type_is_named(
         assert channel.basic_get("listener", no_ack=True).body == b"1"
 
 
+@pytest.mark.long
 @installed
 async def test_an_exchange_that_is_not_there_is_awaited(
     server: RabbitMQ, target: Callable[[str], AmqpTarget]
@@ -82,6 +85,7 @@ async def test_an_exchange_that_is_not_there_is_awaited(
     await to.send(b"1")
 
 
+@pytest.mark.long
 @installed
 async def test_an_event_that_no_queue_takes_may_be_one_that_failed(
     server: RabbitMQ, target: Callable[[str], AmqpTarget]
@@ -95,6 +99,7 @@ async def test_an_event_that_no_queue_takes_may_be_one_that_failed(
         assert channel.basic_get("none", no_ack=True).body == b"2"
 
 
+@pytest.mark.long
 @installed
 async def test_what_the_server_refuses_was_not_delivered(
     server: RabbitMQ, target: Callable[[str], AmqpTarget]
@@ -111,6 +116,7 @@ async def test_what_the_server_refuses_was_not_delivered(
         assert channel.basic_get("full", no_ack=True).body == b"3"
 
 
+@pytest.mark.long
 @installed
 async def test_a_wrong_password_is_told(server: RabbitMQ) -> None:
     url = f"amqp://{USER}:wrong@127.0.0.1:{server.port}/"
@@ -118,6 +124,7 @@ async def test_a_wrong_password_is_told(server: RabbitMQ) -> None:
         await AmqpTarget(real_world(), url, TIMEOUT_S).send(b"1")
 
 
+@pytest.mark.long
 @installed
 async def test_tls_is_spoken_with_whom_we_trust_alone(
     server: RabbitMQ, monkeypatch: pytest.MonkeyPatch

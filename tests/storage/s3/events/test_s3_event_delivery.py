@@ -177,6 +177,7 @@ async def test_what_was_refused_is_sent_again(
     assert left_events(s3) == 0
 
 
+@pytest.mark.sample(status=[400, 500])
 @pytest.mark.parametrize("status", [400, 403, 404, 422, 500])
 async def test_who_refuses_one_event_gets_the_others(
     s3: S3, tester: Client, hook: Hook, status: int, autojump_clock: MockClock
