@@ -1,5 +1,6 @@
 """Builds and runs harnesses with libFuzzer's interface, under ASan and UBSan; see fuzz_main.c."""
 
+import os
 import subprocess
 from pathlib import Path
 from typing import NamedTuple
@@ -27,9 +28,13 @@ def build(folder, harness, sources, libraries=("ssl", "crypto"), flags=()):
 
 
 def fuzz(program, corpus, *, seed, runs=10**15, seconds=600):
-    """Mutate the given inputs until either limit is reached; fail if the harness does."""
-    folder = program.with_name(f"corpus-{seed}")
-    folder.mkdir(exist_ok=True)
+    """Mutate the given inputs until either limit is reached; fail if the harness does.
+
+    If FUZZ_CORPUS names a folder, the inputs that a run finds are kept there for the next one.
+    """
+    kept = os.environ.get("FUZZ_CORPUS")
+    folder = Path(kept).resolve() / program.name if kept else program.with_name(f"corpus-{seed}")
+    folder.mkdir(parents=True, exist_ok=True)
     for number, data in enumerate(corpus):
         (folder / f"{number:04d}").write_bytes(data)
     done = subprocess.run(

@@ -138,7 +138,9 @@ def test_no_input_breaks_the_front(fuzzer):
 
 
 @pytest.mark.long
-def test_an_hour_of_inputs_does_not_break_the_front(fuzzer):
+def test_an_hour_of_inputs_does_not_break_the_front(fuzzer, record_property):
     seed = int(os.environ.get("FUZZ_SEED", "2"))
     seconds = int(os.environ.get("FUZZ_SECONDS", "3600"))
-    check_reach(fuzz(fuzzer, corpus(seed), seed=seed, seconds=seconds))
+    result = fuzz(fuzzer, corpus(seed), seed=seed, seconds=seconds)
+    record_property("result", result)
+    check_reach(result)
