@@ -98,7 +98,11 @@ def open_native_front(
     if not is_supported():
         log.warning("cannot use the installed lmdb and xxhash from C; Python serves all reads")
         return None
-    return NativeFront(context, node, ids, access_log)
+    try:
+        return NativeFront(context, node, ids, access_log)
+    except OSError as error:
+        log.warning("cannot open the native front; Python serves all reads", reason=str(error))
+        return None
 
 
 def _secure(context: RoleContext) -> Secure | None:
