@@ -22,11 +22,11 @@
 
 enum { OPTION_BYTES = 4, FAILS = 1, WAITS = 2, IS_SLOW = 4, IS_RECALLED = 8, IS_CANCELLED = 16, LOGS_JSON = 32 };
 
-/* The test signs with this time and a key of zeros. It is linked in place of clock_gettime. */
+/* The test signs with this time and a key of zeros. The build renames clock_gettime to it. */
 #define START_S 1800000000
 static int64_t clock_us;
 
-int __wrap_clock_gettime(clockid_t clock, struct timespec *now)
+int fake_clock_gettime(clockid_t clock, struct timespec *now)
 {
     clock_us += 100;
     *now = (struct timespec){(clock == CLOCK_REALTIME ? START_S : 0) + clock_us / 1000000, clock_us % 1000000 * 1000};

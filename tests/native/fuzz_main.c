@@ -1,11 +1,10 @@
 /*
  * Drives a harness with libFuzzer's interface, for compilers that lack libFuzzer. It mutates the files
  * of a corpus. Code that is built with -fsanitize-coverage=trace-pc guides it: an input that takes a new
- * edge, or takes one more often, joins the corpus as a file "found-…". The same seed and corpus give the
- * same inputs.
+ * edge, or takes one more often, joins the corpus in memory. The same seed gives the same inputs.
  *
- * Usage: fuzzer CORPUS SEED RUNS SECONDS. It stops at whichever limit comes first, and prints its runs,
- * edges and inputs. A failure leaves the input in the file "crash"; RUNS = 0 only replays the corpus.
+ * Usage: fuzzer CORPUS SEED RUNS. It prints its runs, edges and inputs. A failure leaves the input in
+ * the file "crash"; RUNS = 0 only replays the corpus.
  */
 #define _GNU_SOURCE
 #include <dirent.h>
@@ -13,7 +12,6 @@
 #include <sanitizer/common_interface_defs.h>
 #include <signal.h>
 #include <string.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "fuzz.h"
@@ -30,8 +28,7 @@ struct input {
 };
 
 static struct input corpus[INPUTS_MAX], current;
-static size_t corpus_size, given_count; /* the files that were not found by a run come first */
-static int corpus_folder;
+static size_t corpus_size;
 static uint8_t counts[EDGES] __attribute__((aligned(8))), seen[EDGES];
 static uintptr_t previous;
 
@@ -62,23 +59,11 @@ UNTRACED __attribute__((no_sanitize("address", "undefined"))) static int has_new
     return is_new;
 }
 
-UNTRACED static void save(int folder, const char *name)
-{
-    int file = openat(folder, name, O_WRONLY | O_CREAT | O_TRUNC, 0644);
-    if (file >= 0 && write(file, current.data, current.size) >= 0)
-        close(file);
-}
-
 UNTRACED static void save_crash(void)
 {
-    save(AT_FDCWD, "crash");
-}
-
-UNTRACED static void save_found(void)
-{
-    char name[32];
-    snprintf(name, sizeof name, "found-%016llx", (unsigned long long)seed);
-    save(corpus_folder, name);
+    int file = open("crash", O_WRONLY | O_CREAT | O_TRUNC, 0644);
+    if (file >= 0 && write(file, current.data, current.size) >= 0)
+        close(file);
 }
 
 UNTRACED static void on_signal(int number)
@@ -89,20 +74,17 @@ UNTRACED static void on_signal(int number)
 }
 
 /* The harness gets a copy of the exact size, so that AddressSanitizer sees reads beyond it. */
-UNTRACED static void run(const uint8_t *data, size_t size, int is_stored)
+UNTRACED static void run(const uint8_t *data, size_t size, int is_kept)
 {
     current = (struct input){malloc(size ? size : 1), size};
     memcpy(current.data, data, size);
     previous = 0;
     alarm(RUN_S_MAX);
     LLVMFuzzerTestOneInput(current.data, size);
-    if ((has_new_coverage() || is_stored) && corpus_size < INPUTS_MAX) {
+    if ((has_new_coverage() || is_kept) && corpus_size < INPUTS_MAX)
         corpus[corpus_size++] = current;
-        if (!is_stored)
-            save_found();
-    } else {
+    else
         free(current.data);
-    }
     current = (struct input){0};
 }
 
@@ -151,37 +133,33 @@ UNTRACED static void mutate(struct input *input)
 UNTRACED static void read_corpus(const char *folder, uint8_t *buffer)
 {
     struct dirent **entries;
-    int count = scandir(folder, &entries, NULL, alphasort);
-    corpus_folder = open(folder, O_RDONLY);
+    int count = scandir(folder, &entries, NULL, alphasort), directory = open(folder, O_RDONLY);
     need(count > 0, "the corpus must be a folder");
     for (int i = 0; i < count; i++) {
-        int file = openat(corpus_folder, entries[i]->d_name, O_RDONLY);
+        int file = openat(directory, entries[i]->d_name, O_RDONLY);
         ssize_t size = read(file, buffer, INPUT_BYTES_MAX);
         close(file);
+        free(entries[i]);
         if (size >= 0)
             run(buffer, (size_t)size, 1);
-        if (strncmp(entries[i]->d_name, "found-", 6) < 0)
-            given_count = corpus_size;
-        free(entries[i]);
     }
     free(entries);
-    need(given_count > 0, "the corpus must have a file whose name sorts before \"found-\"");
+    need(corpus_size > 0, "the corpus must have a file");
 }
 
 UNTRACED int main(int count, char **arguments)
 {
     static uint8_t buffer[INPUT_BYTES_MAX];
-    need(count == 5, "usage: fuzzer CORPUS SEED RUNS SECONDS");
+    need(count == 4, "usage: fuzzer CORPUS SEED RUNS");
     seed = run_number = strtoull(arguments[2], NULL, 10);
     uint64_t runs_max = strtoull(arguments[3], NULL, 10), runs = 0, edges = 0;
-    time_t stop = time(NULL) + atol(arguments[4]);
     __sanitizer_set_death_callback(save_crash);
     signal(SIGABRT, on_signal);
     signal(SIGALRM, on_signal);
     read_corpus(arguments[1], buffer);
-    for (; runs < runs_max && time(NULL) < stop; runs++) {
+    for (size_t given = corpus_size; runs < runs_max; runs++) {
         /* The given files get half of the runs, because they are the ones that pass the most checks. */
-        struct input parent = corpus[draw(draw(2) ? given_count : corpus_size)], input = {buffer, parent.size};
+        struct input parent = corpus[draw(draw(2) ? given : corpus_size)], input = {buffer, parent.size};
         memcpy(buffer, parent.data, parent.size);
         for (uint64_t left = 1 + draw(1 + draw(6)); left; left--)
             mutate(&input);

@@ -1,7 +1,6 @@
 """Fuzzes the native front under ASan and UBSan. front_fuzz.c lists what it checks."""
 
 import hmac
-import os
 import random
 from hashlib import sha256
 from urllib.parse import quote
@@ -10,7 +9,7 @@ import pytest
 
 from atoll.aws.sigv4 import canonical_request
 from native.front import Outcome
-from tests.native.fuzzing import SOURCES, build, fuzz
+from tests.native.fuzzing import LIBFUZZER, SOURCES, build, explore, fuzz
 
 pytestmark = pytest.mark.process
 
@@ -118,29 +117,25 @@ def corpus(seed):
         yield options + f"{rng.choice(RECORDS)}\n{requests}".encode()
 
 
-@pytest.fixture(scope="module")
-def fuzzer(tmp_path_factory):
+def build_fuzzer(folder, **options):
     sources = [*sorted(SOURCES.glob("front/*.c")), *sorted(SOURCES.glob("connection/*.c"))]
-    folder = tmp_path_factory.mktemp("fuzzer")
-    return build(folder, "front_fuzz.c", sources, flags=["-Wl,--wrap=clock_gettime"])
+    return build(folder, "front_fuzz.c", sources, ["-Dclock_gettime=fake_clock_gettime"], **options)
 
 
-def check_reach(result):
-    """The fuzzer must get past the first checks, and meet every reason to decline."""
+def outcomes(result):
+    """Return how often each outcome happened; the fuzzer must meet every reason to decline."""
     counts = [int(line) for line in result.output]
-    assert counts[Outcome.SERVED] > result.runs / 20
     assert [one.name for one in Outcome if not counts[one]] == ["CLOSING", "STORE"]
+    return counts
 
 
 @pytest.mark.slow
-def test_no_input_breaks_the_front(fuzzer):
-    check_reach(fuzz(fuzzer, corpus(1), seed=1, runs=10_000))
+def test_no_input_breaks_the_front(tmp_path):
+    result = fuzz(build_fuzzer(tmp_path), corpus(1), seed=1, runs=10_000)
+    assert outcomes(result)[Outcome.SERVED] > result.runs / 20
 
 
 @pytest.mark.long
-def test_an_hour_of_inputs_does_not_break_the_front(fuzzer, record_property):
-    seed = int(os.environ.get("FUZZ_SEED", "2"))
-    seconds = int(os.environ.get("FUZZ_SECONDS", "3600"))
-    result = fuzz(fuzzer, corpus(seed), seed=seed, seconds=seconds)
-    record_property("result", result)
-    check_reach(result)
+def test_an_hour_of_inputs_does_not_break_the_front(tmp_path):
+    result = explore(build_fuzzer(tmp_path, engine=LIBFUZZER), corpus(2))
+    assert outcomes(result)[Outcome.SERVED] > result.runs / 20

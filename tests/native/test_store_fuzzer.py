@@ -1,6 +1,5 @@
 """Fuzzes the native reader under ASan and UBSan. store_fuzz.c describes its inputs and checks."""
 
-import os
 import random
 import struct
 
@@ -12,7 +11,7 @@ from storage.device.pack_format import Place
 from storage.model.fragments import Fragment
 from storage.model.object import FRAGMENTS, PAYLOAD, Location, ObjectRecord, Where
 from storage.proxy.manifest import Manifest, Segment
-from tests.native.fuzzing import SOURCES, build, fuzz
+from tests.native.fuzzing import LIBFUZZER, SOURCES, build, explore, fuzz
 
 pytestmark = pytest.mark.process
 
@@ -105,16 +104,19 @@ def corpus(seed):
             yield struct.pack("<6BH", mode, version, *options, len(values)) + values + sent
 
 
-@pytest.fixture(scope="module")
-def fuzzer(tmp_path_factory):
-    folder = tmp_path_factory.mktemp("fuzzer")
+def build_fuzzer(folder, **options):
     for name in (*(f"00/{ID.hex()}{end}" for end in ("", "00", "02")), f"packs/{bytes(8).hex()}"):
         (folder / "payload" / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / "payload" / name).write_bytes(image(FILE_BYTES))
     sources = [SOURCES / f"kernels/{name}.c" for name in ("gf256", "rs", "rs_portable")]
     for subject in ("system", "connection", "store"):
         sources += sorted(SOURCES.glob(f"{subject}/*.c"))
-    return build(folder, "store_fuzz.c", sources, flags=["-Wl,--wrap=preadv2"])
+    return build(folder, "store_fuzz.c", sources, ["-Wl,--wrap=preadv2"], **options)
+
+
+@pytest.fixture(scope="module")
+def fuzzer(tmp_path_factory):
+    return build_fuzzer(tmp_path_factory.mktemp("fuzzer"))
 
 
 def outcomes(result):
@@ -145,7 +147,5 @@ def test_no_input_breaks_the_reader(fuzzer):
 
 
 @pytest.mark.long
-def test_an_hour_of_inputs_does_not_break_the_reader(fuzzer):
-    seed = int(os.environ.get("FUZZ_SEED", "2"))
-    seconds = int(os.environ.get("FUZZ_SECONDS", "3600"))
-    check_reach(fuzz(fuzzer, corpus(seed), seed=seed, seconds=seconds))
+def test_an_hour_of_inputs_does_not_break_the_reader(tmp_path):
+    check_reach(explore(build_fuzzer(tmp_path, engine=LIBFUZZER), corpus(2)))
