@@ -38,6 +38,7 @@ SUITES = (
     "idle_nodes",
     "footprint",
     "peers",
+    "native_reads",
     "disks.space",
     "disks.syncs",
     "disks.tombstones",

@@ -33,15 +33,21 @@ class Contest:
         folder: for the peers' data and the load generator.
         quick: one round is enough.
         sizes: of the objects that each store gets first.
+        signer: for the cloud; by default, that of its first user.
     """
 
     def __init__(
-        self, cloud: Cloud, folder: Path, quick: bool, sizes: Sequence[Size] = SIZES
+        self,
+        cloud: Cloud,
+        folder: Path,
+        quick: bool,
+        sizes: Sequence[Size] = SIZES,
+        signer: Signer | None = None,
     ) -> None:
         self._sizes = sizes
         self._folder = folder
         self._rounds = 1 if quick else ROUNDS
-        self._ours = filled(cloud.signer(), folder, cloud.processes(), sizes)
+        self._ours = filled(signer or cloud.signer(), folder, cloud.processes(), sizes)
         self._peers: dict[Peer, Client] = {}
 
     @contextmanager
