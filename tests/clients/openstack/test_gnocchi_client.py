@@ -45,7 +45,6 @@ def metered(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningCloud]:
     assert cloud.surprises() == []
 
 
-@pytest.mark.long
 def test_the_functional_tests_of_gnocchiclient(metered: RunningCloud) -> None:
     judge = Path(__file__).with_name("judge_gnocchi.py")
     done = subprocess.run(
