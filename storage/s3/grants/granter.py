@@ -41,6 +41,8 @@ CREDIT_MAX: Final = 25
 BYTES_PER_CREDIT: Final = 256 * 1024
 """A grant saves more for a large body, which Python would send in pieces."""
 IDLE_S: Final = 2.0
+DECLINES_MAX: Final = 128
+"""After so many declined requests in a row, a grant is of no use. A cold index declines fewer."""
 REFUSAL_S: Final = 1.0
 """A client that got no grant, or no use out of it, is not considered again for so long."""
 _READS: Final = frozenset(("GetObject", "HeadObject"))
@@ -58,7 +60,7 @@ class _Holder:
         names: objects that it has read without a grant since the last round.
         grants: those that are installed, with their use when it was last counted.
         expires_s: when those expire.
-        is_declined: whether the table's owner has only declined requests since it last served one.
+        declines: the requests that were declined despite a grant, since the last that was served.
     """
 
     active_s: float
@@ -68,7 +70,7 @@ class _Holder:
     basis: Basis | None = None
     refused_until_s: float = -math.inf
     expires_s: float = -math.inf
-    is_declined: bool = False
+    declines: int = 0
     is_renewing: bool = False
 
     def covers(self, name: str) -> bool:
@@ -79,8 +81,11 @@ class _Holder:
         """Tell whether a grant might have helped a request that was answered without one."""
         if not self.covers(name):
             return now_s >= self.refused_until_s
-        self.is_declined |= now_s < self.expires_s
-        return not self.is_declined or now_s >= self.expires_s + REFUSAL_S
+        if now_s < self.expires_s:
+            self.declines += 1
+            if self.declines == DECLINES_MAX:
+                self.credit = 0
+        return self.declines < DECLINES_MAX or now_s >= self.expires_s + REFUSAL_S
 
 
 class Granter:
@@ -248,7 +253,7 @@ class Granter:
             earned += use.requests - before.requests
             earned += (use.sent_bytes - before.sent_bytes) // BYTES_PER_CREDIT
         if earned:
-            holder.active_s, holder.is_declined = self._clock.monotonic_s(), False
+            holder.active_s, holder.declines = self._clock.monotonic_s(), 0
             holder.credit = min(CREDIT_MAX, holder.credit + earned)
             if holder.basis is not None and holder.basis.key is not None:
                 self._on_use(holder.basis.key)

@@ -12,6 +12,7 @@ from storage.model.container import Move, Stage
 from storage.model.errors import UnavailableError
 from storage.model.features import GRANTS
 from storage.proxy.agreement.leases import LEASE_S
+from storage.replica.page_cache import HITS_UNTIL_WARM
 from storage.s3.cors import VARY
 from storage.s3.grants import granter
 from storage.s3.grants.rules import GrantRules
@@ -207,8 +208,17 @@ async def test_large_bodies_pay_for_renewals_between_them(autojump_clock, worker
 
 async def test_requests_that_are_declined_anyway_cause_few_renewals(autojump_clock, worker, owner):
     worker.declines = True
-    await worker.read_often(owner, count=100)
-    assert 0 < worker.table.installs <= 5
+    await worker.read_often(owner, count=granter.DECLINES_MAX + 10)
+    before = worker.table.installs
+    await worker.read_often(owner, count=150)
+    assert 0 < worker.table.installs - before <= 10
+
+
+async def test_a_grant_outlasts_the_declines_of_a_cold_index(autojump_clock, worker, owner):
+    worker.declines = True
+    await worker.read_often(owner, count=HITS_UNTIL_WARM)
+    worker.declines = False
+    assert all(await worker.read_often(owner))
 
 
 async def test_creating_keys_users_and_buckets_does_not_wait_for_grants(
