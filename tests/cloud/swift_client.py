@@ -118,7 +118,9 @@ class SwiftClient:
         with self._breaking():
             connection = self.connect()
             connection.putrequest(method, self.login.path + path)
-            for name, value in {"X-Auth-Token": self.login.token, **headers}.items():
+            # Even an empty token would keep a signed request from being read natively.
+            token = {} if "authorization" in headers else {"X-Auth-Token": self.login.token}
+            for name, value in {**token, **headers}.items():
                 connection.putheader(name, value)
             connection.endheaders()
 

@@ -8,6 +8,7 @@ from tests.model_checker.buckets import Bucket
 from tests.model_checker.client import content_md5, parse_xml
 from tests.model_checker.model import Version, Violation, current, expect
 
+BURST_READS = 16
 _CUSTOMER_KEY = bytes(range(32))
 
 
@@ -51,6 +52,14 @@ def get(bucket: Bucket, key: str) -> None:
         check_version(bucket, key, version, {})
     else:
         bucket.s3("GET", key, statuses=[404])
+
+
+def burst(bucket: Bucket, key: str) -> None:
+    """Read a key that may just have changed, and go on until every node has given a grant."""
+    histories = bucket.model.histories
+    for name in [key, *bucket.random.choices(list(histories), k=BURST_READS)]:
+        if name in histories:  # not after a write with an unknown outcome
+            get(bucket, name)
 
 
 def get_range(bucket: Bucket, key: str) -> None:

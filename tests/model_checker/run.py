@@ -31,6 +31,7 @@ class Run:
         batch: operations of each client during one fault.
         is_long: whether `SLOW_FEATURES` are on too.
         has_quotas: whether a `QuotaClient` runs too, which needs a finished upgrade.
+        is_native: whether clients read often enough to hold grants, and buckets do not encrypt.
     """
 
     def __init__(
@@ -41,6 +42,7 @@ class Run:
         *,
         is_long: bool = False,
         has_quotas: bool = False,
+        is_native: bool = False,
     ) -> None:
         self._cluster = cluster
         self._batch = batch
@@ -56,6 +58,8 @@ class Run:
         for bucket in self.buckets:
             if is_long:
                 bucket.features |= SLOW_FEATURES[bucket.name]
+            if is_native:
+                bucket.features = bucket.features - {"encryption"} | {"bursts"}
             if "import" in bucket.features:
                 imports.start(cluster, bucket, self._remote)
                 verification.check_services(bucket, cluster)
@@ -128,6 +132,8 @@ class Run:
                     check(bucket, self._remote)
         if self._quotas:
             self._quotas.verify()
+        if "bursts" in self.buckets[0].features:
+            report(f"{retry(partial(verification.native_reads, self._cluster))} native reads")
         if self._is_long:
             devices.check(self._cluster)
 
@@ -138,6 +144,8 @@ def operate(bucket: Bucket, count: int, weights: dict = OPERATIONS) -> None:
         bucket.trace[key].append(f"{time.strftime('%M:%S')} {name}")
         try:
             operation(bucket, key)
+            if "bursts" in bucket.features:
+                reads.burst(bucket, key)
             bucket.counts[name] += 1
         except Unavailable as error:
             report(f"{name}: {error}")

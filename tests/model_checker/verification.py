@@ -6,8 +6,10 @@ from functools import partial
 
 import trio
 
+from atoll.metrics import read as read_metric
 from atoll.object_store import Reader, read_whole
 from atoll.world import real_world
+from storage.metrics import NATIVE_READS
 from storage.node.running import COMMAND_SLOT, read_config
 from storage.services.opening import open_store
 from tests.model_checker import reads
@@ -17,6 +19,8 @@ from tests.model_checker.cluster import REPLICA_BUCKET, Cluster
 from tests.model_checker.model import Unavailable, Version, Violation, current, expect
 from tests.model_checker.reads import fingerprint, key_headers
 
+NATIVE_READS_MIN = 100
+
 
 def check_logs(cluster: Cluster) -> None:
     """No process has logged a traceback, and the audit has not hidden a bug by repairing a row."""
@@ -24,6 +28,15 @@ def check_logs(cluster: Cluster) -> None:
         raise Violation("a process logged a traceback:\n" + "\n".join(tracebacks)[:8000])
     if wrong := [event for event in cluster.events() if "a listing row is wrong" in str(event)]:
         raise Violation(f"the audit found wrong listing rows: {wrong[:10]}")
+
+
+def native_reads(cluster: Cluster) -> int:
+    """Return how many reads the native fronts have served; raises Unavailable if there are few."""
+    counts = [read_metric(node.folder.metrics, NATIVE_READS) for node in cluster.running()]
+    served = int(sum(count.get(("served",), 0) for count in counts))
+    if served < NATIVE_READS_MIN:
+        raise Unavailable(f"only {served} reads were native: {counts}")
+    return served
 
 
 def check_contents(bucket: Bucket) -> None:
