@@ -214,9 +214,10 @@ async def test_requests_that_are_declined_anyway_cause_few_renewals(autojump_clo
     assert 0 < worker.table.installs - before <= 10
 
 
-async def test_a_grant_outlasts_the_declines_of_a_cold_index(autojump_clock, worker, owner):
+@pytest.mark.parametrize("count", [20, HITS_UNTIL_WARM])
+async def test_a_grant_outlasts_the_declines_of_a_cold_index(autojump_clock, worker, owner, count):
     worker.declines = True
-    await worker.read_often(owner, count=HITS_UNTIL_WARM)
+    await worker.read_often(owner, count=count)
     worker.declines = False
     assert all(await worker.read_often(owner))
 
