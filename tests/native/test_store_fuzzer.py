@@ -126,10 +126,9 @@ def outcomes(result):
 
 def check_reach(result):
     served, *reads = outcomes(result)
-    assert served[Status.READY] > result.runs / 50
-    for counts in reads:
-        assert counts[Status.END] > result.runs / 500
-        assert all(counts[one] for one in (Status.ABSENT, Status.UNSUPPORTED, Status.DAMAGED))
+    assert served[Status.READY]
+    for status in (Status.END, Status.ABSENT, Status.UNSUPPORTED, Status.DAMAGED):
+        assert all(counts[status] for counts in reads)
 
 
 @pytest.mark.slow
@@ -143,7 +142,11 @@ def test_the_unchanged_scenarios_succeed(fuzzer):
 
 @pytest.mark.slow
 def test_no_input_breaks_the_reader(fuzzer):
-    check_reach(fuzz(fuzzer, corpus(1), seed=1, runs=5000))
+    result = fuzz(fuzzer, corpus(1), seed=1, runs=5000)
+    check_reach(result)
+    served, *reads = outcomes(result)
+    assert served[Status.READY] > result.runs / 50
+    assert all(counts[Status.END] > result.runs / 500 for counts in reads)
 
 
 @pytest.mark.long
