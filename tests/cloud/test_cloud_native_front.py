@@ -184,6 +184,23 @@ def test_a_pipeline_is_answered_in_order_whoever_serves_it(store):
     wait_for(attempt)
 
 
+def test_a_deep_pipeline_does_not_stall(store):
+    """Each TLS record fills the front's input, so that TLS is left with a part of the next."""
+    padding = 1024 - len(store.encode("HEAD", "small", Pragma=""))
+    request = store.encode("HEAD", "small", Pragma="x" * padding)
+
+    def attempt():
+        with store.connect() as client:
+            client.sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 2**20)
+            client.warm_up()
+            client.sock.sendall(request * 400)
+            responses = [client.read("HEAD") for _ in range(400)]
+        assert {one.status for one in responses} == {200}
+        return all(map(store.is_native, responses))
+
+    wait_for(attempt)
+
+
 def test_reads_between_other_requests_are_native(store):
     def attempt():
         client.warm_up()

@@ -23,12 +23,21 @@ static int64_t transferred(ssize_t result)
     return result > 0 ? result : result < 0 && errno == EAGAIN ? 0 : -1;
 }
 
+static int64_t receive_some(struct wire *wire)
+{
+    if (!wire->tls)
+        return transferred(recv(wire->socket, wire->input, sizeof wire->input, MSG_DONTWAIT));
+    /* If TLS holds only the start of a record, the first call ends without having tried the socket. */
+    int had_input = connection_has_input(wire->tls);
+    int64_t size = connection_receive(wire->tls, wire->input, sizeof wire->input);
+    return size || !had_input ? size : connection_receive(wire->tls, wire->input, sizeof wire->input);
+}
+
 int wire_receive(struct wire *wire)
 {
     if (!wire->is_readable)
         return 0;
-    int64_t size = wire->tls ? connection_receive(wire->tls, wire->input, sizeof wire->input)
-                             : transferred(recv(wire->socket, wire->input, sizeof wire->input, MSG_DONTWAIT));
+    int64_t size = receive_some(wire);
     /* A short read has emptied the socket, so another one would waste a system call. */
     wire->is_readable = size == sizeof wire->input || (size > 0 && wire->has_hung_up) ||
                         (wire->tls && connection_has_input(wire->tls));
