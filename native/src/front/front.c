@@ -16,7 +16,8 @@
 
 enum {
     TURN_US = 1000,
-    TURN_US_MAX = 10000,
+    IDLE_TURN_US = 4000, /* a pass of Python's event loop costs as much as several requests */
+    SHARE_US_MAX = 10000,
     PAUSE_US_MAX = 250, /* about what a busy client on the same network needs to send its next request */
     EVENTS_MAX = 64
 };
@@ -30,6 +31,7 @@ struct front {
     struct queue ready, returned;
     size_t ready_count;
     int64_t turn_ended_us;
+    int was_undisturbed; /* whether the last turn used all its time, and Python had no work at its end */
 };
 
 struct front_client {
@@ -146,13 +148,13 @@ static int serve_ready(struct front *front, int64_t stop_us)
     return 1;
 }
 
-/* Returns whether the front has events before `stop_us`, and the caller has none. */
-static int await_events(struct front *front, int interrupt, int64_t stop_us)
+/* Returns whether the front has work, after a short wait at most, and the caller has none. */
+static int await_work(struct front *front, int interrupt)
 {
-    int64_t left_us = stop_us - now_us();
     struct pollfd waits[] = {{front->epoll, POLLIN, 0}, {interrupt, POLLIN, 0}};
-    struct timespec pause = {0, 1000 * (left_us < PAUSE_US_MAX ? left_us : PAUSE_US_MAX)};
-    return interrupt >= 0 && left_us > 0 && ppoll(waits, COUNT(waits), &pause, NULL) > 0 && !waits[1].revents;
+    struct timespec pause = {0, front->ready_count ? 0 : 1000 * PAUSE_US_MAX};
+    return interrupt >= 0 && ppoll(waits, COUNT(waits), &pause, NULL) >= 0 && !waits[1].revents &&
+           (waits[0].revents || front->ready_count);
 }
 
 static void request_turn(struct front *front)
@@ -163,17 +165,23 @@ static void request_turn(struct front *front)
 
 void front_turn(struct front *front, int interrupt)
 {
-    /* If both the front and Python have more work than time, each gets half of it. */
-    int64_t started_us = now_us(), share_us = started_us - front->turn_ended_us;
-    share_us = share_us < TURN_US ? TURN_US : share_us > TURN_US_MAX ? TURN_US_MAX : share_us;
+    /* The front may insist on as much time as Python has just had, so under load each gets half. */
+    int64_t started_us = now_us(), away_us = started_us - front->turn_ended_us;
+    int64_t share_us = away_us < TURN_US ? TURN_US : away_us > SHARE_US_MAX ? SHARE_US_MAX : away_us;
+    /* Python may have tasks that `interrupt` does not show, so a long turn needs signs that it is idle. */
+    int64_t offered_us = front->was_undisturbed && away_us < TURN_US / 2 ? IDLE_TURN_US : TURN_US;
+    int64_t stop_us = started_us + (share_us > offered_us ? share_us : offered_us), elapsed_us;
     for (int may_go_on = 1; may_go_on;) {
         collect_events(front);
-        may_go_on = serve_ready(front, started_us + share_us) && TAILQ_EMPTY(&front->returned);
+        may_go_on = serve_ready(front, stop_us) && TAILQ_EMPTY(&front->returned);
         store_flush(front->service.store);
-        if (may_go_on && !front->ready_count)
-            may_go_on = await_events(front, interrupt, started_us + TURN_US);
+        elapsed_us = now_us() - started_us;
+        if (may_go_on && !(front->ready_count && elapsed_us < share_us))
+            may_go_on = elapsed_us < offered_us && await_work(front, interrupt);
     }
     request_turn(front);
+    front->was_undisturbed = interrupt >= 0 && elapsed_us >= offered_us && TAILQ_EMPTY(&front->returned) &&
+                             !poll(&(struct pollfd){interrupt, POLLIN, 0}, 1, 0);
     front->turn_ended_us = now_us();
 }
 

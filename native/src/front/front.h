@@ -121,8 +121,8 @@ void front_free(struct front *front);
 int front_epoll(const struct front *front);
 
 /*
- * Serves for about a millisecond, or for longer if the caller was busy for longer. It may wait briefly
- * for more requests, until `interrupt` is readable; with -1 it never waits.
+ * Serves for up to a millisecond; for a few if the caller seems idle, or has itself been busy for so long.
+ * It may wait briefly for more requests, until `interrupt` is readable; with -1 it never waits.
  */
 void front_turn(struct front *front, int interrupt);
 

@@ -85,16 +85,6 @@ int text_unhex(struct text text, uint8_t *bytes, size_t size)
     return 1;
 }
 
-void write_text(struct writer *writer, struct text text)
-{
-    if (text.size > writer->capacity - writer->size) {
-        writer->has_overflowed = 1;
-    } else if (text.size) {
-        memcpy(writer->data + writer->size, text.data, text.size);
-        writer->size += text.size;
-    }
-}
-
 void write_number(struct writer *writer, uint64_t number, int digits)
 {
     char buffer[20];

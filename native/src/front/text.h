@@ -48,7 +48,17 @@ struct writer {
     int has_overflowed;
 };
 
-void write_text(struct writer *writer, struct text text);
+/* Inline, because most texts are short and of a constant size. */
+static inline void write_text(struct writer *writer, struct text text)
+{
+    if (text.size > writer->capacity - writer->size) {
+        writer->has_overflowed = 1;
+    } else if (text.size) {
+        memcpy(writer->data + writer->size, text.data, text.size);
+        writer->size += text.size;
+    }
+}
+
 #define WRITE(writer, string) write_text(writer, TEXT(string))
 
 /* Writes at least `digits` decimal digits, which must be at most 20. */
