@@ -234,6 +234,14 @@ def test_a_connection_for_one_request_is_served_and_closed(store, name, body):
     wait_for(attempt)
 
 
+def test_a_run_of_declines_only_postpones_native_reads(store):
+    with store.connect() as client:
+        client.warm_up()
+        assert {client.call("HEAD", "missing").status for _ in range(40)} == {404}
+        client.warm_up()
+    wait_for(lambda: store.outcome("skipped") and store.outcome("absent"))
+
+
 def test_a_stalled_client_is_dropped_and_delays_nobody(store):
     with store.native_download() as (_, response), store.connect() as other:
         other.warm_up()

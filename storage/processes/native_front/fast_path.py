@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import aclosing
-from typing import Protocol
+from typing import Final, Protocol
 
 import trio
 
@@ -19,6 +19,10 @@ from native.front import HEADERS_MAX, Front, State
 from native.https import HttpsTransport
 from storage.model.container import ContainerRecord
 from storage.processes.native_front.table import NativeGrants
+
+DECLINES_MAX: Final = 16
+OFFER_INTERVAL: Final = 8
+"""After `DECLINES_MAX` declined requests in a row, only one request in this many is offered."""
 
 
 class Reader(Protocol):
@@ -38,17 +42,21 @@ class NativeFastPath:
 
     Attributes:
         secure: returns connections with `native.https`; None without TLS.
+        skipped: how many requests it did not offer, because the front kept declining others.
     """
 
     def __init__(
         self, front: Front, reader: Reader, grants: NativeGrants, secure: Secure | None
     ) -> None:
         self.secure = secure
+        self.skipped = 0
         self._front = front
         self._reader = reader
         self._grants = grants
         self._is_closing: Callable[[], bool] = lambda: True
         self._waiting: dict[int, trio.Event] = {}
+        # By descriptor, so that it also follows a client that connects anew for each request.
+        self._declines: dict[int, int] = {}
 
     async def run(self, limits: Limits, is_closing: Callable[[], bool]) -> None:
         """Give the front a turn whenever it has work. On cancel: its connections stand still."""
@@ -70,36 +78,49 @@ class NativeFastPath:
     def offer(self, transport: Transport, address: str, received: bytes) -> _Loan | None:
         """Take a connection, unless the front declines its first request at once."""
         socket = transport.descriptor()
+        declines = self._declines.get(socket, 0)
+        self._declines[socket] = declines + 1
+        if declines > DECLINES_MAX and declines % OFFER_INTERVAL:
+            self.skipped += 1
+            return None
         tls = transport.pointer if isinstance(transport, HttpsTransport) else None
         self._reader.refresh()
         if not self._front.lend(socket, tls, address, received, self._is_closing()):
             return None
         note_activity()
-        return _Loan(socket, self._front, self._waiting, self._reader, self._grants)
+        returned = self._waiting[socket] = trio.Event()
+        return _Loan(socket, self._front, self._reader, self._grants, returned, self._end_loan)
+
+    def _end_loan(self, socket: int) -> None:
+        del self._waiting[socket]
+        if self._front.moved_bytes(socket):  # so it has not merely declined after a lookup
+            del self._declines[socket]
 
 
 class _Loan:
     """Implements `atoll.http.fast_path.Takeover`.
 
     Args:
-        waiting: by descriptor, the events that the front's turns set when it returns a connection.
+        returned: set when the front has returned the connection.
+        on_end: called with the descriptor just before the loan ends.
     """
 
     def __init__(
         self,
         socket: int,
         front: Front,
-        waiting: dict[int, trio.Event],
         reader: Reader,
         grants: NativeGrants,
+        returned: trio.Event,
+        on_end: Callable[[int], None],
     ) -> None:
         self._socket = socket
         self._front = front
-        self._waiting = waiting
         self._reader = reader
         self._grants = grants
+        self._returned = returned
+        self._on_end = on_end
         self._resumed_bytes = 0
-        self._returned = waiting[socket] = trio.Event()
 
     async def run(self, send: Callable[[Parts], Awaitable[None]]) -> None:
         """Wait for the connection's return, and finish a body that the front could not read."""
@@ -129,6 +150,6 @@ class _Loan:
 
     def close(self) -> Handback:
         """Take the connection from the front at once."""
-        del self._waiting[self._socket]
+        self._on_end(self._socket)
         unread, state = self._front.release(self._socket, self._resumed_bytes)
         return Handback(unread, state == State.CLOSED, state == State.BROKEN)

@@ -79,6 +79,8 @@ class NativeFront:
         for outcome, label in OUTCOME_LABELS.items():
             if counts[outcome]:
                 self._outcomes[(label,)] = counts[outcome]
+        if self.fast_path.skipped:
+            self._outcomes[("skipped",)] = self.fast_path.skipped
         return self._grants.collect()
 
 
