@@ -103,7 +103,7 @@ class S3Settings:
     )
     signature_v2: bool = setting(True, "Whether Signature Version 2 is accepted.")
     native_reads: bool = setting(
-        False,
+        True,
         "Whether workers answer common GETs and HEADs of objects in C, which takes much less CPU "
         "time. The responses are the same either way.",
     )

@@ -28,7 +28,7 @@ pytestmark = pytest.mark.slow
 SMALL = random.Random(1).randbytes(3000)
 LARGE = random.Random(2).randbytes(12_000_000)
 """More than the sockets' buffers hold."""
-FLAGS = ("--workers", "1", "--set", "s3.native_reads=true", "--set", "log.access_file=false")
+FLAGS = ("--workers", "1", "--set", "log.access_file=false")
 TIMEOUT_S = 2
 AUTHORITY = trustme.CA()
 
