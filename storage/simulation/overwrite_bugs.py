@@ -18,8 +18,8 @@ from storage.simulation.workload import Client
 _VOTERS = 3
 
 
-async def _skip_count(_real: Real, *_arguments: Any) -> bool:
-    return True
+async def _skip_count(_real: Real, *_arguments: Any) -> None:
+    """Assume that a majority has the payload."""
 
 
 async def _reach_one(

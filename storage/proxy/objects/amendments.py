@@ -10,7 +10,6 @@ from atoll.invariant import invariant
 from storage.model.container import ContainerRecord
 from storage.model.errors import (
     ObjectMissingError,
-    UnavailableError,
     VersionMissingError,
 )
 from storage.model.lineage import lineage_after
@@ -176,12 +175,9 @@ class Amendments:
             system[LINEAGE] = lineage_after(held, timestamp)
         record = record._replace(system=system)
         where = target.name
-        if (
-            ballot is not None
-            and not is_uploads(held.container)  # they have no payload, and `prepare` counts none
-            and not await self._copies.ensure_majority(where, held, ballot)
-        ):
-            raise UnavailableError(f"{held.name}: too few replicas have its payload")
+        # The record of an upload has no payload, and `prepare` counts no copies.
+        if ballot is not None and not is_uploads(held.container):
+            await self._copies.ensure_majority(where, held, ballot)
         ask = AmendObject(
             where.policy,
             where.hash,

@@ -254,8 +254,11 @@ class Agreement:
     ) -> bool:
         """Store the present state over a lost write; return whether a majority has it."""
         name, held, timestamp = target.name, sight.version, ballot.timestamp
-        if held is not None and not await self._copies.ensure_majority(name, held, ballot):
-            return False
+        if held is not None:
+            try:
+                await self._copies.ensure_majority(name, held, ballot)
+            except UnavailableError:
+                return False
         truth = _never(lost, timestamp) if held is None else _again(held, timestamp)
         ask = PutObject(name.policy, name.hash, truth, authority=Authority.PEER, ballot=timestamp)
         group: list[Mutation] = [ask]

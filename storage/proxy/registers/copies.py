@@ -10,13 +10,12 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Mapping
-from contextlib import suppress
 
 from atoll.branch import Branch
 from storage.model.errors import UnavailableError
 from storage.model.object import ObjectRecord, Where
 from storage.model.versions import Sight
-from storage.proxy.agreement.ballots import Ballot
+from storage.proxy.agreement.ballots import Ballot, OutvotedError
 from storage.proxy.agreement.name import Name
 from storage.proxy.agreement.quorum import blocking, majority
 from storage.proxy.agreement.voters import Voters
@@ -33,18 +32,22 @@ class Copies:
         self._voters = voters
         self._read_repair = read_repair
 
-    async def ensure_majority(self, name: Name, record: ObjectRecord, ballot: Ballot) -> bool:
-        """Prepare to store a record again without its payload; return whether that is safe.
+    async def ensure_majority(self, name: Name, record: ObjectRecord, ballot: Ballot) -> None:
+        """Make it safe to store a record again without its payload.
 
         Only voters that gave their promise count, because they accept no older overwrite any more.
         If too few of them have the payload, it is copied to the others. On cancel: copies remain.
 
         Args:
             record: as a majority holds it in this round.
+
+        Raises:
+            OutvotedError: a newer write came between.
+            UnavailableError: too few voters have the payload, or accept it.
         """
         needed = majority(len(name.voters))
         if len(ballot.copies.get(record.payload_id, ())) >= needed:
-            return True
+            return
         found = await read_versions(self._voters, name, record, ballot.voters)
         holders = {
             number: copy
@@ -55,11 +58,14 @@ class Copies:
         count = len(holders) - len(lacking)
         # If all voters hold the record, there is no failed write, and even a lost object is safe.
         if count >= needed or len(holders) == len(name.voters):
-            return True
+            return
+        if any(copy and copy.changed > ballot.timestamp for copy in found.values()):
+            raise OutvotedError("another write came between")
         _TOO_FEW.reached()
-        with suppress(UnavailableError):  # the source was overwritten meanwhile
+        if count and lacking:
             count += await self._read_repair.restore_payload(name, record, holders, lacking, ballot)
-        return count >= needed
+        if count < needed:
+            raise UnavailableError(f"{record.name}: too few replicas have its payload")
 
 
 def count_copies(ballot: Ballot, sights: Mapping[int, Sight]) -> None:

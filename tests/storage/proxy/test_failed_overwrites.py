@@ -13,6 +13,7 @@ from storage.model.object import Where
 from storage.proxy.agreement.voters import Voters
 from storage.proxy.engine import Attributes, Versioning
 from storage.proxy.objects.amendments import Amendments
+from storage.proxy.registers import copies
 from storage.replica import reads
 from tests.distinct import distinct_bytes
 from tests.storage.memory_store import BytesBody, memory_store
@@ -163,6 +164,40 @@ async def test_a_lost_payload_does_not_supersede_an_overwrite(subject, kind):
     await subject.fail(Subject.overwrite, holder)
     with subject.without(holder), pytest.raises(UnavailableError, match="payload"):
         await subject.amend()
+    assert await subject.read() == subject.body[::-1]
+
+
+@contextmanager
+def overwritten_before_count(subject):
+    """Let another write replace the object just before a round counts its copies."""
+
+    async def overwrite_and_read(*arguments, read=copies.read_versions):
+        patched.stop()
+        await subject.overwrite()
+        return await read(*arguments)
+
+    patched = patch.object(copies, "read_versions", overwrite_and_read)
+    with patched:
+        yield
+
+
+async def test_a_change_of_metadata_starts_again_after_an_overwrite(subject):
+    await subject.create(SIZES_BYTES["file"])
+    await subject.rot(subject.voters[0])
+    with subject.without(subject.voters[1]), overwritten_before_count(subject):
+        await subject.amend()
+    assert await subject.read() == subject.body[::-1]
+    assert (await subject.store.object(subject.container, "o")).content_type == "a/b"
+
+
+async def test_an_overwrite_while_a_lost_write_is_undone(subject):
+    await subject.create(SIZES_BYTES["file"])
+    records = subject.store.records
+    sight = await records.registers.sight(subject.name, subject.record.version_id)
+    ballot = await records.ballots.prepare(subject.name.prefix, subject.voters)
+    target = records.writes.target(subject.container, "o")
+    with overwritten_before_count(subject):
+        assert not await records.agreement._restore(target, subject.record, sight, ballot)
     assert await subject.read() == subject.body[::-1]
 
 
