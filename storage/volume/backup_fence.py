@@ -21,7 +21,7 @@ import msgpack
 from pydantic import TypeAdapter
 
 from atoll.errors import OperatorError
-from atoll.failures import NotFoundError
+from atoll.failures import ConflictError, NotFoundError
 from atoll.object_store import Account, Condition, ConditionError, StoredObject, once, read_whole
 from storage.model.reserved import BACKUP_FENCE, VOLUME_BACKUPS
 from storage.volume.backup_lease import Renew
@@ -30,6 +30,7 @@ MAGIC: Final = b"ATOLLFNC\x01"
 BATCH_MAX: Final = 64
 """Keeps the fence small enough to be stored in the index."""
 ATTEMPTS_MAX: Final = 100
+_RESET: Final = f"delete the object {BACKUP_FENCE} while no backup is being made or removed"
 
 _Batch: TypeAlias = Sequence[tuple[str, str]]
 _CONTENT: Final[TypeAdapter[_Batch | None]] = TypeAdapter(list[tuple[str, str]] | None)
@@ -64,14 +65,18 @@ class BackupFence:
         await self._take(None)
 
     async def confirm(self) -> None:
-        """Raise FencedError if a removal has started since `start_backup`."""
+        """Raise FencedError if another command has taken the fence."""
         if not is_write(self._write_id, await self._account.stat(VOLUME_BACKUPS, BACKUP_FENCE)):
             raise FencedError
 
     async def start_removal(self, name: str) -> None:
-        """Take the fence, and delete the present write of an object."""
+        """Take the fence, and delete the present write of a backup's list."""
         await self._take(batch := await self._identify([name]))
-        await self._complete(batch)
+        try:
+            await self._complete(batch)
+        except ConflictError:  # it is locked, and no later command should try to delete it
+            await self.end_removal()
+            raise
 
     async def delete(self, names: Sequence[str], condition: Condition = bool) -> None:
         """Delete the present writes of those objects that meet a condition.
@@ -88,7 +93,7 @@ class BackupFence:
                 await self._complete(batch)
 
     async def end_removal(self) -> None:
-        """Delete the fence, unless it was taken. Its last batch must be complete."""
+        """Delete the fence, unless it was taken. No recorded chunk may be left."""
         await self._complete([(BACKUP_FENCE, self._write_id)])
 
     async def _take(self, batch: _Batch | None) -> None:
@@ -97,7 +102,13 @@ class BackupFence:
             if batch is None and pending is None:
                 self._write_id = write_id
                 return None
-            await self._complete(pending or ())
+            try:
+                await self._complete(pending or ())
+            except ConflictError as error:
+                raise OperatorError(
+                    f"an earlier removal of backups has to delete a locked object ({error}); "
+                    f"unlock it, or {_RESET}"
+                ) from error
             with suppress(ConditionError):
                 return await self._replace(write_id, batch)
         raise OperatorError("other commands keep removing backups; try again later")
@@ -114,7 +125,7 @@ class BackupFence:
                 return stored.write_id, _CONTENT.validate_python(content)
         raise OperatorError(
             f"the object {BACKUP_FENCE} in {VOLUME_BACKUPS} is not a fence of version 1; "
-            "delete it while no backup is being made or removed"
+            f"upgrade this node, or {_RESET}"
         )
 
     async def _replace(self, write_id: str, batch: _Batch | None) -> None:

@@ -302,8 +302,9 @@ class Backups:
         stored = await self._put_list(name, msgpack.packb(fields), wrapped, condition)
         if self._uses_fencing:
             return
-        try:  # older releases may be removing backups, and only the lease excludes them
-            await store.renew()
+        try:
+            await store.renew()  # only the lease excludes the removals of older releases
+            await fence.confirm()  # without a reservation, a removal may have missed the list
         except OperatorError:
             with suppress(ConditionError):
                 condition = partial(is_write, stored.write_id)
@@ -445,7 +446,11 @@ class Backups:
             await renew()
             if not _is_vacant(await self._account.stat(CONTAINER, path)):
                 names.add(name := path.removeprefix(_LISTS))
-                needed |= (await self.get(name)).indexed().objects()
+                try:
+                    needed |= (await self.get(name)).indexed().objects()
+                except OperatorError:
+                    await fence.confirm()  # another removal may have deleted that backup
+                    raise
         for prefix, kept in ((_STAMPS, names), (_CHUNKS, needed), (_DAMAGED, needed)):
             paths = (listed.name for listed in await self._all(prefix, renew))
             await fence.delete([path for path in paths if path.rpartition("/")[2] not in kept])

@@ -10,9 +10,12 @@ import trio
 
 import storage.volume.backups
 from atoll.errors import OperatorError
-from atoll.failures import UnavailableError
+from atoll.failures import ConflictError, UnavailableError
 from atoll.object_store import ConditionError
+from storage.model.lock import HOLD
+from storage.proxy.engine import Attributes
 from storage.services.account import StoredAccount
+from storage.volume.backup_fence import BATCH_MAX
 from storage.volume.backup_lease import MAKING, REMOVING
 from storage.volume.backups import CONTAINER, Backups
 from tests.storage.memory_store import memory_store
@@ -185,13 +188,79 @@ async def test_no_batch_is_recorded_while_older_releases_may_reuse_it(opened, mo
         assert await site.backups._get("fence") == b"ATOLLFNC\x01\x90"
 
 
-async def test_cinder_can_remove_a_backup_from_a_full_store(autojump_clock):
+async def test_a_backup_from_before_the_activation_notices_a_removal(opened, monkeypatch):
+    """It has no reservation, so the removal cannot know about it."""
+
+    async def remove_and_write(container, name, *arguments, **options):
+        if name == "volumes/new":
+            await Backups(site.account, site._world, is_alone=True, uses_fencing=True).remove("old")
+        return await write(container, name, *arguments, **options)
+
+    async with opened() as site:
+        await site.back_up("old")
+        write = site.account.write
+        monkeypatch.setattr(site.account, "write", remove_and_write)
+        with pytest.raises(OperatorError, match="removed"):
+            await site.through(site.account, uses_fencing=False).make("new", Disk(DATA), len(DATA))
+        await site.check({})
+
+
+async def test_a_removal_succeeds_if_another_takes_the_backup_that_it_reads(opened, monkeypatch):
+    async def remove_and_get(name):
+        await site.through(site.account).remove(name)
+        return await get(name)
+
+    async with opened() as site:
+        await site.back_up("old")
+        await site.back_up("other", DATA[::-1])
+        get = site.backups.get
+        monkeypatch.setattr(site.backups, "get", remove_and_get)
+        await site.backups.remove("old")
+        assert await site.backups._all("") == []
+
+
+async def set_legal_hold(site, name, is_on):
+    engine = await site.account._engine()
+    attributes = Attributes("", {}, {HOLD: "ON"} if is_on else {})
+    await engine.amend_object(
+        await engine.container("AUTH_a", CONTAINER), name, lambda _: attributes
+    )
+
+
+async def test_a_refused_removal_is_not_left_to_the_next_command(opened):
+    async with opened() as site:
+        await site.back_up("old")
+        await set_legal_hold(site, "volumes/old", True)
+        with pytest.raises(ConflictError):
+            await remove_old(site)
+        acknowledged = await back_up_new(site)
+        await set_legal_hold(site, "volumes/old", False)
+        await site.check(acknowledged | {"old": DATA})
+
+
+async def test_a_locked_chunk_in_a_batch_is_reported_with_the_remedy(opened):
+    async with opened() as site:
+        await site.back_up("old")
+        await set_legal_hold(site, (await site.backups._all("chunks/"))[0].name, True)
+        with pytest.raises(ConflictError):
+            await remove_old(site)
+        with pytest.raises(OperatorError, match="delete the object fence"):
+            await back_up_new(site)
+        await site.account.delete(CONTAINER, "fence")
+        await back_up_new(site)
+        assert await site.restore("new") == DATA
+
+
+async def test_cinder_can_remove_a_backup_from_a_full_store(autojump_clock, monkeypatch):
+    monkeypatch.setattr(storage.volume.backups, "CHUNK_BYTES", CHUNK_BYTES)
     async with memory_store() as store:
         site = Site(store, True, "\0volume-project")
         await site.back_up("old")
+        await site.back_up("large", random.Random(1).randbytes(BATCH_MAX * CHUNK_BYTES))
         fill(store, len(store.devices))
         with pytest.raises(UnavailableError, match="full"):
             await site.back_up("new", DATA[::-1])
+        await site.backups.remove("large")
         await site.check({"old": DATA})
 
 
