@@ -48,6 +48,9 @@ class Client:
     Args:
         nodes: returns the running nodes.
         revoked_s: returns the monotonic time before which Swift's tokens may have been revoked.
+
+    Attributes:
+        stays: whether requests go to the first running node instead of a random one.
     """
 
     def __init__(
@@ -59,6 +62,7 @@ class Client:
         self._revoked_s = revoked_s
         self._nodes = nodes
         self._keys = keys
+        self.stays = False
         self._random = random.Random(0)
         self._connections: dict[RunningCloud, SwiftClient] = {}
         self._log_in(nodes()[0])
@@ -123,7 +127,7 @@ class Client:
 
     def _request(self, method, target, headers_for, body, statuses) -> Answer:
         def send() -> Answer:
-            node = self._random.choice(self._nodes())
+            node = self._nodes()[0] if self.stays else self._random.choice(self._nodes())
             connection = self._connections.setdefault(node, SwiftClient(node, Login("", "")))
             try:
                 response = connection.request(method, target, body, headers_for(node))

@@ -55,11 +55,18 @@ def get(bucket: Bucket, key: str) -> None:
 
 
 def burst(bucket: Bucket, key: str) -> None:
-    """Read a key that may just have changed, and go on until every node has given a grant."""
+    """Read a key that may just have changed, and others, so quickly that one node keeps a grant."""
     histories = bucket.model.histories
-    for name in [key, *bucket.random.choices(list(histories), k=BURST_READS)]:
-        if name in histories:  # not after a write with an unknown outcome
+    plain = [name for name, one in histories.items() if (v := current(one)) and not key_headers(v)]
+    names = bucket.random.choices(plain, k=BURST_READS) if plain else []
+    if key in histories:  # not after a write with an unknown outcome
+        names = [key, *names, key]
+    bucket.client.stays = True
+    try:
+        for name in names:
             get(bucket, name)
+    finally:
+        bucket.client.stays = False
 
 
 def get_range(bucket: Bucket, key: str) -> None:
