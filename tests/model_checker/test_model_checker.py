@@ -46,9 +46,8 @@ def test_short_run(tmp_path):
 @pytest.mark.parametrize("seed", range(FIRST_SEED, FIRST_SEED + 30))
 def test_long_run(tmp_path, seed):
     with Cluster(tmp_path) as cluster:
-        is_native = seed % 3 == 0
-        cluster.start(4, {"s3.native_reads": True} if is_native else None)
-        run = Run(cluster, seed, batch=12, is_long=True, has_quotas=True, is_native=is_native)
+        cluster.start(4)
+        run = Run(cluster, seed, batch=12, is_long=True, has_quotas=True, is_native=seed % 3 == 0)
         run.check(schedule(random.Random(seed), nodes=4, moves=1, kills=2))
 
 
@@ -64,7 +63,7 @@ def test_default_encryption_and_key_rotation(tmp_path):
 @pytest.mark.long
 def test_native_reads(tmp_path):
     with Cluster(tmp_path) as cluster:
-        cluster.start(3, {"metrics.publish_interval_s": 2, "s3.native_reads": True})
+        cluster.start(3, {"metrics.publish_interval_s": 2})
         faults = [no_fault, partial(kill_node, 1), Cluster.start_nodes]
         Run(cluster, FIRST_SEED, batch=10, is_native=True).check(faults)
 

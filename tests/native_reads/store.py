@@ -24,7 +24,6 @@ SHAPES = {
     "three copies": ("--nodes", "3", "--devices", "1"),
     "2+2": ("--nodes", "4", "--devices", "1", "--policy", "coded=ec:2+2"),
 }
-SETTINGS = ("--set", "s3.native_reads=true")
 REGION = "us-east-1"
 FOR_PYTHON = b"X-Unknown-To-The-Front: 1\r\n"
 """The front declines a request with this header, and Python ignores the header."""
@@ -172,7 +171,7 @@ def running_store(folder, shape, *flags):
         authority.issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(pem)
         flags += ("--set", f"server.tls_certificate={pem}", "--set", f"server.tls_key={pem}")
     try:
-        cloud.start("--workers", "1", *SETTINGS, *SHAPES[shape], *flags)
+        cloud.start("--workers", "1", *SHAPES[shape], *flags)
         yield Store(cloud, authority_file)
     finally:
         cloud.end()
