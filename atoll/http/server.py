@@ -98,8 +98,8 @@ async def serve(
             raise ValueError("the TLS context must refuse what is older than TLS 1.2")
         if fast_path is not None and (tls or terminate or arrivals):
             raise ValueError("a fast path cannot use connections with another's TLS")
-        limits = limits or Limits()
-        service = Service(app, limits, world.clock, on_error, on_response, admission, fast_path)
+        service = Service(app, limits or Limits(), world.clock, on_error, on_response, admission)
+        service.fast_path = fast_path
         server = _Server(service, tls, terminate)
         async with lifespan(app) if with_lifespan else nullcontext() as service.state:
             await server.run(sockets, arrivals, stopping)

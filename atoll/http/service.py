@@ -45,13 +45,13 @@ class Service:
         on_error: see `OnError`.
         on_response: see `OnResponse`.
         admission: limits the requests in progress, if given.
-        fast_path: answers some reads in place of the application, if given.
         state: the state that the application's start-up created for its requests, if any.
         stopping: whether connections close after their current request.
         waiting: how many listeners have clients waiting because the connection limit is reached.
         connections: the open connections.
         sweeper: enforces the clients' timeouts.
         burst: sends their small responses.
+        fast_path: answers some reads in place of the application, if given.
         date: provides the Date header of responses.
     """
 
@@ -61,13 +61,13 @@ class Service:
     on_error: OnError
     on_response: OnResponse | None = None
     admission: Admission | None = None
-    fast_path: FastPath | None = None
     state: dict[str, Any] | None = None
     stopping: bool = False
     waiting: int = 0
     connections: set[Stoppable] = field(default_factory=set)
     sweeper: Sweeper = field(default_factory=Sweeper)
     burst: Burst = field(default_factory=Burst)
+    fast_path: FastPath | None = None
     date: DateLine = field(init=False)
 
     def __post_init__(self) -> None:
