@@ -124,7 +124,7 @@ class Doors:
         self.app, self._s3, self._first_user, self._tenants = self._open()
         conditions = [
             lambda: not node.clock.drift_ms,
-            node.store.lease_terms.begin,
+            node.store.lease_terms.begin_grants,
             *(source.begin_lease for source in self._others),
         ]
         self.grants = Granter(context.world, node.epochs, conditions, self._record_use)

@@ -23,6 +23,7 @@ from storage.model.errors import (
 from storage.model.object import ObjectRecord
 from storage.model.reserved import configuration_of
 from storage.model.sites import require_writable
+from storage.proxy.agreement.lease_notice import Leased
 from storage.proxy.engine import Attributes, BytesBody, Engine, if_unchanged
 from storage.proxy.system_containers import delete_if_unchanged, ensure_container
 from storage.s3.errors import S3Error
@@ -201,7 +202,7 @@ class Configurations:
     async def _let_leases_run_out(self, bucket: ContainerRecord) -> None:
         """Wait until a change that another request may have made just now applies everywhere."""
         is_replicated = self._engine.has_replicas(bucket)
-        await self._engine.lease_terms.run_out(is_replicated_container=is_replicated)
+        await self._engine.lease_terms.run_out(Leased.BUCKETS, is_replicated=is_replicated)
 
     async def _current(self, bucket: ContainerRecord) -> ContainerRecord:
         current = await self._engine.container(bucket.account, bucket.name)

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from atoll.features import FeatureGate
 from storage.model.features import GRANTS
 from storage.proxy.agreement.context import EngineContext
-from storage.proxy.agreement.lease_notice import LeaseNotice
+from storage.proxy.agreement.lease_notice import Leased, LeaseNotice
 from storage.proxy.agreement.leases import run_out
 
 
@@ -28,8 +28,8 @@ class LeaseTerms:
         self._placement = context.placement
         self._replicas = context.voters.replicas
 
-    def begin(self) -> bool:
-        """Return whether the reads that begin now may be relied on for `LEASE_S`.
+    def begin(self, kind: Leased = Leased.KEYS) -> bool:
+        """Return whether reads of a kind of record that begin now may be relied on for `LEASE_S`.
 
         A node that has all devices takes itself for the whole cluster, and waits only for its own
         leases. So no other node may hold one: none without devices, and none while rings change.
@@ -39,22 +39,27 @@ class LeaseTerms:
             and not self._placement.is_changing
             and self._features().is_active(GRANTS)
             and any(replica.is_local for replica in self._replicas.values())
-            and self.notice.announce()
+            and self.notice.announce(kind)
         )
 
-    async def run_out(self, *, is_replicated_container: bool = False) -> None:
+    def begin_grants(self) -> bool:
+        """Do `begin` for all kinds of records, because a grant rests on a key and on a bucket."""
+        return all(map(self.begin, Leased))
+
+    async def run_out(self, kind: Leased = Leased.KEYS, *, is_replicated: bool = False) -> None:
         """Wait until no process relies on a record that was replaced before now.
 
         This waits even while the feature is inactive here, because other nodes may know better.
 
         Args:
-            is_replicated_container: such records are always leased, without an announcement.
+            is_replicated: whether it is the record of a container with several voters. Those are
+                always leased, without an announcement.
         """
-        if is_replicated_container:
+        if is_replicated:
             await run_out()
         elif self.notice is None:
             return
         elif all(replica.is_local for replica in self._replicas.values()):
-            await self.notice.run_out()
+            await self.notice.run_out(kind)
         else:
             await run_out()

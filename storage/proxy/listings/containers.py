@@ -42,6 +42,7 @@ from storage.placement.voters import of_hash
 from storage.proxy.agreement.ballots import OutvotedError
 from storage.proxy.agreement.container_registers import DELETION
 from storage.proxy.agreement.key_locks import KeyLocks
+from storage.proxy.agreement.lease_notice import Leased
 from storage.proxy.agreement.lease_terms import LeaseTerms
 from storage.proxy.agreement.quorum import Verdict, majority
 from storage.proxy.engine import ContainerCondition
@@ -120,7 +121,7 @@ class Containers:
         """
         is_replicated = len(self._placement.container(name_hash)) > 1
         if is_replicated or (before is not None and BUCKET_OWNER in before.metadata):
-            await self._lease_terms.run_out(is_replicated_container=is_replicated)
+            await self._lease_terms.run_out(Leased.BUCKETS, is_replicated=is_replicated)
 
     async def counters(
         self, record: ContainerRecord, collect: CollectRefunds | None = None

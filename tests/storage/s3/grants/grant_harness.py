@@ -54,7 +54,8 @@ class Worker:
         store, world = s3.memory.store, s3.memory.world
         store.lease_terms.notice = LeaseNotice(world, NOTICE)
         self.table = Table(world.clock)
-        self.granter = Granter(world, Epochs(), [store.lease_terms.begin], self.used_keys.append)
+        conditions = [store.lease_terms.begin_grants]
+        self.granter = Granter(world, Epochs(), conditions, self.used_keys.append)
         self.granter.reset(GrantRules(s3.app.services))
         s3.on_response = self._offer
 
