@@ -25,13 +25,18 @@ class Leases(Generic[K, T]):
     Args:
         ask: returns the newest record that a majority knows; None is not cached.
         begin: is called before each read, and returns whether its result may be leased.
+        count_max: how many records are kept, including those whose leases have expired.
     """
 
     def __init__(
-        self, ask: Callable[[K], Awaitable[T | None]], begin: Callable[[], bool] | None = None
+        self,
+        ask: Callable[[K], Awaitable[T | None]],
+        begin: Callable[[], bool] | None = None,
+        count_max: int = LEASES_MAX,
     ) -> None:
         self._ask = ask
         self._begin = begin
+        self._count_max = count_max
         self._held: dict[K, tuple[T, float]] = {}
         self._renewals: dict[K, tuple[trio.Event, float]] = {}
 
@@ -76,7 +81,7 @@ class Leases(Generic[K, T]):
 
     def grant(self, key: K, record: T, read_at: float) -> None:
         """Start a lease on a record whose read from a majority started at a time of trio's."""
-        if len(self._held) >= LEASES_MAX:
+        if len(self._held) >= self._count_max and key not in self._held:
             self._held.clear()
         self._held[key] = (record, read_at + LEASE_S)
 

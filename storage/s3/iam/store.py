@@ -92,7 +92,7 @@ class DirectoryStore:
         self._known: OrderedDict[str, Snapshot] = OrderedDict()
         self._holders: OrderedDict[str, str] = OrderedDict()
         self._accounts: dict[str, str] = {}
-        self._leases = Leases(self.get, engine.lease_terms.begin)
+        self._leases = Leases(self.get, engine.lease_terms.begin, DIRECTORIES_KNOWN_MAX)
 
     async def leased(self, account: str) -> Snapshot:
         """Return a directory that may lack the newest users, roles and keys, but nothing else."""
