@@ -243,7 +243,7 @@ class Granter:
                 if grant is not None and table.install(grant, holder.expires_s):
                     holder.grants[grant] = GrantUse(0, 0)
                     self._installed += 1
-        if names and not holder.grants:
+        if names and not any(map(holder.covers, names)):
             holder.refused_until_s = self._clock.monotonic_s() + REFUSAL_S
 
     def _collect_use(self, table: GrantTable, holder: _Holder) -> None:
