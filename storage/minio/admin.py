@@ -112,7 +112,12 @@ class AdminApp:
             body = await trio.to_thread.run_sync(
                 decrypt, body, key.secret, limiter=self._derivations
             )
-        result = await self._perform(request, key, route, body, calls)
+        try:
+            result = await self._perform(request, key, route, body, calls)
+        except (AdminError, IamError):
+            if request.method != "GET":  # it may confirm a revocation that is very recent
+                await self._engine.lease_terms.run_out()
+            raise
         if result is None:
             return Response(204 if name == "delete-service-account" else 200)
         body = json.dumps(result).encode()

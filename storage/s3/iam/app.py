@@ -186,7 +186,12 @@ class IamApp:
         call = await self.open_call(parameters, key)
         self.authorize(scope, key, call)
         if operation.is_write:
-            return await self.change(operation.handler, parameters, key)
+            try:
+                return await self.change(operation.handler, parameters, key)
+            except IamError as error:
+                if error.code == "NoSuchEntity":  # confirms a deletion that may be very recent
+                    await self._directories.engine.lease_terms.run_out()
+                raise
         if action == "GetAccessKeyLastUsed" and self._usage is not None:
             call.key_uses, call.region = await self._usage.read(account), self._region.name
         return operation.handler(call)

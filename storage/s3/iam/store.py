@@ -277,13 +277,14 @@ class DirectoryStore:
         """Delete all entities and keys of an account. On cancel: it can be repeated."""
         snapshot = await self.get(account)
         container = await self._engine.container(SYSTEM_ACCOUNT, DIRECTORIES)
-        if container is None or not snapshot.write_id:
+        if container is None:
             return
-        for _, key in snapshot.directory.held_keys():
-            await self.remove_key(key.id)
-        with suppress(ObjectMissingError):
-            await self._engine.delete_object(container, account)
-        await self._engine.lease_terms.run_out()
+        if snapshot.write_id:
+            for _, key in snapshot.directory.held_keys():
+                await self.remove_key(key.id)
+            with suppress(ObjectMissingError):
+                await self._engine.delete_object(container, account)
+        await self._engine.lease_terms.run_out()  # also for an attempt that was interrupted
 
     def _remember(self, account: str, snapshot: Snapshot) -> Snapshot:
         self._known[account] = snapshot

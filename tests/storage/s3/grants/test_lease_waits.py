@@ -1,0 +1,99 @@
+"""Which requests wait for leases: all that confirm a revocation, and no others."""
+
+import math
+from unittest.mock import patch
+
+import pytest
+import trio
+
+from storage.minio.app import MinioApp
+from storage.proxy.agreement import lease_notice
+from storage.proxy.agreement.leases import LEASE_S
+from storage.s3.grants.rules import GrantRules
+from storage.s3.iam import store as directory_store
+from tests.storage.s3.grants.grant_harness import open_worker
+from tests.storage.s3.iam.iam_harness import IamFault, iam_of, make_user, policy
+
+READ = policy("Allow", "s3:GetObject", "arn:aws:s3:::bucket/*")
+
+
+@pytest.fixture
+async def worker():
+    async with open_worker() as opened:
+        yield opened
+
+
+@pytest.fixture
+def admin(worker):
+    return iam_of(worker.s3.clients["test:tester"])
+
+
+async def cut_off(change):
+    """Cancel a change after it was stored, when it begins to wait for leases."""
+
+    async def cancel():
+        scope.cancel()
+        await trio.lowlevel.checkpoint()
+
+    with trio.CancelScope() as scope, patch.object(lease_notice, "run_out", cancel):
+        await change()
+    assert scope.cancelled_caught
+
+
+@pytest.mark.parametrize("api", ["iam", "minio", "account"])
+async def test_a_repeated_deletion_waits_although_nothing_is_left_to_delete(
+    autojump_clock, worker, admin, api, monkeypatch
+):
+    s3, user = worker.s3, await make_user(admin, "ann", READ)
+    assert (await worker.read_often(user, count=8))[-1]
+    if api == "iam":
+        key = {"UserName": "ann", "AccessKeyId": user.access_key}
+        await cut_off(lambda: admin.call("DeleteAccessKey", **key))
+        with pytest.raises(IamFault, match="NoSuchEntity"):
+            await admin.call("DeleteAccessKey", **key)
+    elif api == "minio":
+        owner, path = s3.clients["test:tester"], "/minio/admin/v3/remove-user"
+        monkeypatch.setattr("tests.storage.s3.s3_harness._check", lambda *_, **__: None)
+        with patch.object(s3, "app", MinioApp(s3.app, s3.iam, s3.keys, None, "AUTH_test")):
+            await cut_off(lambda: owner.request("DELETE", path, "accessKey=ann"))
+            assert (await owner.request("DELETE", path, "accessKey=ann")).status == 404
+    else:
+        directories = directory_store.DirectoryStore(s3.memory.store)
+        await cut_off(lambda: directories.clear("AUTH_test"))
+        await directories.clear("AUTH_test")
+    assert worker.table.find(user.access_key, "bucket", "a/x") is None
+    assert (await user.request("GET", "/bucket/a/x")).status == 403
+
+
+async def test_on_one_node_a_change_of_a_bucket_does_not_wait_for_leases_on_keys(
+    autojump_clock, worker, admin
+):
+    user = await make_user(admin, "ann", policy("Allow", "s3:*", "*"))
+    tagging = {"TagSet": [{"Key": "a", "Value": "b"}]}
+    started_s = trio.current_time()
+    await user.call("CreateBucket", Bucket="another")
+    await user.call("PutBucketTagging", Bucket="another", Tagging=tagging)
+    await user.call("DeleteBucketPolicy", Bucket="another")
+    await user.call("DeleteBucket", Bucket="another")
+    assert trio.current_time() - started_s < LEASE_S / 2
+
+
+async def test_leases_keep_no_more_directories_than_the_cache(autojump_clock, worker, monkeypatch):
+    monkeypatch.setattr(directory_store, "DIRECTORIES_KNOWN_MAX", 2)
+    directories = directory_store.DirectoryStore(worker.s3.memory.store)
+    accounts = [f"AUTH_{number}" for number in range(5)]
+    for account in accounts:
+        await directories.leased(account)
+    assert 0 < sum(bool(directories._leases.expired(one, math.inf)) for one in accounts) <= 2
+
+
+async def test_a_grant_for_other_objects_does_not_make_each_request_repeat_the_proof(
+    autojump_clock, worker, admin, monkeypatch
+):
+    resources = ["arn:aws:s3:::bucket/a/*", "arn:aws:s3:::bucket/*/x"]
+    user = await make_user(admin, "ann", policy("Allow", "s3:GetObject", resources))
+    assert (await worker.read_often(user, count=8))[-1]
+    decide, proofs = GrantRules.decide, []
+    monkeypatch.setattr(GrantRules, "decide", lambda *args: proofs.append(args) or decide(*args))
+    assert not any(await worker.read_often(user, "bucket", "b/x", count=30))
+    assert 0 < len(proofs) <= 3
