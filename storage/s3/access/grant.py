@@ -19,7 +19,8 @@ class Grant:
 
     It covers only objects that exist, have no access control list, are not encrypted, and do
     not refer to other objects by name, because all others need further decisions. The caller may
-    see all of such an object's headers.
+    see all of such an object's headers. Paths that other APIs on the same port may answer are
+    excluded too; see `storage.processes.front.RESERVED_SEGMENTS`.
 
     Attributes:
         credential: the access key and scope exactly as a Signature Version 4 names them, in a

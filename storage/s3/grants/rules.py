@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from atoll.aws.sigv4 import Credential, signing_key
 from atoll.world import wall_s
@@ -35,11 +35,6 @@ from storage.s3.lifecycle.rules import Rule
 from storage.s3.names import is_marked
 from storage.s3.policy import ANONYMOUS, Policy, Question
 from storage.s3.services import Services
-
-SHARED_PATHS: Final = frozenset(
-    ("-", "auth", "endpoints", "minio", "recon", "v1", "v1.0", "v20180820")
-)
-"""Names of buckets below whose paths other APIs on the same port answer some requests."""
 
 
 class Client(NamedTuple):
@@ -112,7 +107,6 @@ class GrantRules:
             and not pointer_of(container, LOGGING)
             and not (has_acls and OBJECT_ACLS in container.metadata)
             and not self._websites.bucket_of_host(client.host)
-            and (self._is_virtual_host(client) or client.bucket not in SHARED_PATHS)
         )
 
     def decide(self, client: Client, basis: Basis, name: str) -> Grant | None:
@@ -142,7 +136,7 @@ class GrantRules:
             signing_key=signed[1],
             token=client.token.encode(),
             host=client.host,
-            is_virtual_host=self._is_virtual_host(client),
+            is_virtual_host=bool(self._addressing.bucket_of_host(client.host)),
             needs_tls=client.is_tls
             and any(SECURE_TRANSPORT in policy.keys for policy in policies_of(reading)),
             container=container,
@@ -152,9 +146,6 @@ class GrantRules:
             user="" if key is None else key.identity.user,
             headers=(VARY,) if has_cors else (),
         )
-
-    def _is_virtual_host(self, client: Client) -> bool:
-        return bool(self._addressing.bucket_of_host(client.host))
 
     def _situation(self, client: Client, basis: Basis) -> Situation:
         key, caller = basis.key, ANONYMOUS
