@@ -26,6 +26,7 @@ from storage.auth.audit import TRAIL, AuditTrail
 from storage.data_folder import StorageFolder
 from storage.placement.epochs import Epochs
 from storage.processes import doors
+from storage.s3.ids import RequestIds
 from tests.atoll.oidc_provider import FakeProvider
 from tests.atoll.web.asgi_client import Answer
 from tests.identity.identity_cloud import open_cloud
@@ -133,7 +134,8 @@ async def site_in_process(data, names=tuple(SERVICES)):
         def reload():
             engine.world.disk.make_folder(data)  # the store's disk is in memory here
             engine.world.disk.replace(users, users.read_bytes())
-            apps.append(doors._open(context, own, [cloud.workers], (), None, None)[0])
+            ids = RequestIds(context.world)
+            apps.append(doors._open(context, own, [cloud.workers], (), None, None, ids)[0])
 
         async def store(scope, receive, send):
             await apps[-1]({**scope, TRAIL: trail}, receive, send)
