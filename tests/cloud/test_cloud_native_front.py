@@ -254,6 +254,7 @@ def test_a_stalled_client_is_dropped_and_delays_nobody(store):
 
 
 @pytest.mark.timing
+@pytest.mark.long
 def test_only_idle_connections_time_out(store):
     with store.connect() as idle, store.native_download() as (_, slow), store.connect() as busy:
         idle.warm_up()

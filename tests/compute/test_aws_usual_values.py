@@ -23,6 +23,7 @@ async def site(tmp_path):
         yield opened
 
 
+@pytest.mark.long
 async def test_an_alias_of_the_region_evades_no_policy(site):
     ireland = site.client("ec2", *site.key, region="eu-west-1")
     volume = await ireland.do("create_volume", Size=1, AvailabilityZone="eu-west-1b")

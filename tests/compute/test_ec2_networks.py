@@ -21,6 +21,7 @@ async def cloud(tmp_path: Path) -> AsyncIterator[AwsCloud]:
         yield cloud
 
 
+@pytest.mark.long
 async def test_vpcs_from_nothing(cloud: AwsCloud) -> None:
     aws = cloud.demo
     (default,) = (await aws.do("describe_vpcs"))["Vpcs"]

@@ -166,6 +166,7 @@ async def test_every_project_has_a_default_vpc_that_costs_nothing_until_used(clo
     )
 
 
+@pytest.mark.long
 async def test_instances_get_their_vpcs_groups_and_public_addresses(cloud):
     aws = cloud.demo
     vpc, public, private, *_ = await two_subnets(aws)

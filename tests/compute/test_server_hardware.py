@@ -178,7 +178,7 @@ async def test_a_server_of_an_old_agent_keeps_its_hardware_in_both_directions(cl
     assert old._guests[server.id].guest.hardware is None
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_nvram_follows_a_server_and_ends_with_it(cloud, monkeypatch):
     async def stored():
         return await cloud.compute.read(SYSTEM, lambda tx: tx.where(model.nvram))

@@ -128,6 +128,7 @@ def change_steps(monkeypatch: pytest.MonkeyPatch, cloud: Nova, saga: Any, steps:
     monkeypatch.setitem(runner._sagas, saga.name, replace(saga, steps=tuple(steps)))
 
 
+@pytest.mark.long
 async def test_a_resize_holds_the_old_room_until_its_verdict(server: Server) -> None:
     await server.do("resize", {"flavorRef": "2"}, "VERIFY_RESIZE")
     await server.do("confirmResize")

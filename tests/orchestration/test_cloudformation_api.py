@@ -146,6 +146,7 @@ async def test_deletion_keeps_only_what_is_to_be_retained(stacks):
     await stacks.site.iam.do("get_group", GroupName=group)
 
 
+@pytest.mark.long
 async def test_a_stack_policy_protects_resources(stacks):
     allowing = {"Statement": [statement("Allow")]}
     denying = [statement("Deny", ["Update:Replace", "Update:Delete"], "LogicalResourceId/S*")]

@@ -188,6 +188,7 @@ async def test_adoption_restores_masked_values(alone: Heat) -> None:
     await assert_all_hidden(tenant, path)
 
 
+@pytest.mark.long
 async def test_an_update_hides_copies_that_were_stored_unmarked(alone: Heat) -> None:
     """So are those of a parameter that was not hidden before, and those of earlier releases."""
     tenant, plain = alone.tenant, {name: {"type": one["type"]} for name, one in PARAMETERS.items()}

@@ -44,6 +44,7 @@ def cloud_on(host, data):
     return heat_cloud(data, has_hosts=False, metering=SERVICE, settings=settings)
 
 
+@pytest.mark.long
 async def test_signal_urls_of_an_earlier_node_stay_valid_and_replace_nothing(tmp_path, monkeypatch):
     monkeypatch.setattr(opening, "has_moving_url", lambda *_: True)
     async with cloud_on("127.0.0.2", tmp_path) as heat:

@@ -17,6 +17,7 @@ def nested(resources):
     return resource("OS::Heat::Stack", template=str(hot(resources)))
 
 
+@pytest.mark.long
 async def test_a_rollback_restores_the_volumes_of_nested_stacks(heat):
     def tree(count, **more):
         volume = resource("OS::Cinder::Volume", size=1, **more)

@@ -87,6 +87,7 @@ async def test_a_server_gets_the_subnet_and_groups_that_the_template_names(heat)
     assert await actual() == []
 
 
+@pytest.mark.long
 async def test_healthy_resources_survive_a_failed_creation(heat):
     tenant = heat.tenant
     template = server((await network(tenant, "10.1.0.0/24"))[1])

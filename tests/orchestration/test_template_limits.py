@@ -101,6 +101,7 @@ BOMBS = {
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", BOMBS)
+@pytest.mark.long
 def test_a_refusal_is_quick_and_names_the_limit(name):
     make, limit = BOMBS[name]
 

@@ -141,6 +141,7 @@ def test_another_clone_finishes_an_interrupted_run_while_work_goes_on(repository
     assert '"unfinished": ""' in (clone.path / RESULTS).read_text()
 
 
+@pytest.mark.long
 def test_skipped_tests_run_again_until_a_machine_can_run_them(repository, tmp_path):
     both = FILES["tests/test_a.py"] + SAMPLE.format(name="c").replace("test_it", "test_other")
     first = repository.commit(FILES | {"tests/test_a.py": both, "tests/test_b.py": ""})

@@ -58,6 +58,7 @@ def test_the_functional_tests_of_gnocchiclient(metered: RunningCloud) -> None:
     assert done.returncode == 0, done.stderr
 
 
+@pytest.mark.long
 def test_alarms_by_the_command_line(metered: RunningCloud) -> None:
     done = subprocess.run(
         [CLIENTS / "aodh" / "bin" / "aodh"],

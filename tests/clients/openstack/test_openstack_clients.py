@@ -163,6 +163,7 @@ def test_the_data_path_goes_on_without_identity(cloud: RunningCloud) -> None:
     assert requests.get(f"{store}/o", headers=newer, timeout=30).status_code == 200
 
 
+@pytest.mark.long
 def test_access_rules_name_projects_and_users(cloud: RunningCloud) -> None:
     """As OpenStack Swift's keystoneauth has them, by id."""
     known = cloud.credentials()

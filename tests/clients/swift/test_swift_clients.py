@@ -382,6 +382,7 @@ def test_an_object_that_expires(connection: Connection, container: str) -> None:
 
 
 @pytest.mark.proves("swift-recon", "monitoring")
+@pytest.mark.long
 def test_swift_recon(cloud: RunningCloud, tmp_path: Path) -> None:
     """Swift's own monitor, with rings that say where this cloud listens."""
     from swift.common.ring import RingBuilder

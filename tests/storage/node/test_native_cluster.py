@@ -115,6 +115,7 @@ async def test_any_k_fragments_give_the_payload(tmp_path, count, shape):
                 await check(all_[0], stored.bucket, "name", stored.data)
 
 
+@pytest.mark.long
 async def test_fragments_are_sought_where_the_ring_has_them(members):
     """After a ring change, the map in a record names devices that no longer have the fragments."""
     stored = await Stored.put(members, MIB, "coded")
@@ -209,6 +210,7 @@ async def test_a_lookup_does_not_outlast_its_rings(members):
     assert await stored.reason(reader) is Status.READY
 
 
+@pytest.mark.long
 async def test_a_late_node_is_measured_and_its_answers_are_dropped(members):
     stored = await Stored.put(members, 600 * KIB)
     reader, late = stored.outsider, stored.voters[0]
@@ -227,6 +229,7 @@ async def test_a_late_node_is_measured_and_its_answers_are_dropped(members):
     await check(reader, stored.bucket, other.name, data_of(600 * KIB, 1))
 
 
+@pytest.mark.long
 async def test_many_downloads_share_the_channels(members):
     stored = await Stored.put(members, 3 * MIB)
     for member in stored.voters:
@@ -240,6 +243,7 @@ async def test_many_downloads_share_the_channels(members):
             nursery.start_soon(download)
 
 
+@pytest.mark.long
 async def test_a_remote_download_outlasts_its_object(members):
     stored = await Stored.put(members, 4 * MIB)
     paths = [(await replica_of(one).locate(stored.record.payload_id))[0] for one in stored.voters]
@@ -273,6 +277,7 @@ async def test_python_takes_over_from_a_damaged_device(members, policy):
         assert sent + b"".join([bytes(one) async for one in pieces]) == stored.data
 
 
+@pytest.mark.long
 async def test_a_cold_index_of_another_node_becomes_warm(members):
     stored = await Stored.put(members, 100)
     reader, cold, spare = stored.voters
@@ -285,6 +290,7 @@ async def test_a_cold_index_of_another_node_becomes_warm(members):
     assert await stored.reason(reader) is Status.READY
 
 
+@pytest.mark.long
 async def test_channels_end_with_their_key_and_come_back(members, monkeypatch):
     stored = await Stored.put(members, 4 * MIB)
     reader = stored.outsider

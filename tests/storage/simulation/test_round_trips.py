@@ -146,6 +146,7 @@ def test_versions_that_changed_after_their_prefetch_are_listed_correctly(status,
 
 
 @pytest.mark.parametrize("round_trip_s", [0.02, 0.12])
+@pytest.mark.long
 def test_round_trips_of_large_parts(monkeypatch, round_trip_s):
     monkeypatch.setattr(network, "WINDOW_BYTES", 2**30)  # so that only the protocol takes time
 
