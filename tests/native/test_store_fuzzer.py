@@ -43,13 +43,13 @@ def place(size_bytes):
 
 
 def response(call, size_bytes=0, data=b"", is_inline=False):
-    head = struct.pack("<4I32x?95x", call, 0, 0, size_bytes or len(data), is_inline)
+    head = struct.pack("<4I32x?95x8x", call, 0, 0, size_bytes or len(data), is_inline)
     return head + data
 
 
 def request(kind, call=0, size_bytes=0, offset=0, length=0, fragment=WHOLE_COPY, is_last=False):
     fields = call, 1, 1, size_bytes, offset, length, 0, kind, is_last, fragment
-    return struct.pack("<IIQQQIHB?16x31x12xB4x", *fields)
+    return struct.pack("<IIQQQIHB?16x31x12xB4x8x", *fields)
 
 
 INLINE, FILE = record(5, Where.INLINE), record(FILE_BYTES, Where.FILE)

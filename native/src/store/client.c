@@ -13,7 +13,7 @@ static int queue(struct client *client, struct call *call, struct wire_request *
     }
     request->call = (uint32_t)(call - client->calls);
     request->serial = call->serial;
-    memcpy(output, request, sizeof *request);
+    wire_write(output, request, sizeof *request);
     channel->output_end += sizeof *request;
     if (!channel->is_unsent) {
         channel->is_unsent = 1;
@@ -82,7 +82,8 @@ static void complete(struct client *client, struct call *call, const struct wire
 static int is_valid(const struct wire_response *head)
 {
     int is_decline = head->status >= STORE_ABSENT && head->status < STORE_STATUS_COUNT;
-    return head->call < CALLS_MAX && head->size <= WIRE_DATA_BYTES_MAX && (head->status == STORE_READY || is_decline);
+    return wire_is_intact(head, sizeof *head) && head->call < CALLS_MAX && head->size <= WIRE_DATA_BYTES_MAX &&
+           (head->status == STORE_READY || is_decline);
 }
 
 /* Takes a part of a response. Returns 0 if it needs more input. */
@@ -93,11 +94,11 @@ static int take_response(struct client *client, struct store_channel *channel)
         if (channel_input_size(channel) < sizeof *head)
             return 0;
         channel_take(channel, head, sizeof *head);
-        channel->has_head = 1;
+        channel->has_head = is_valid(head);
         channel->received = 0;
     }
-    struct call *call = is_valid(head) ? find_call(client, channel) : NULL;
-    if (!is_valid(head) || (call && head->size > call->capacity)) {
+    struct call *call = channel->has_head ? find_call(client, channel) : NULL;
+    if (!channel->has_head || (call && head->size > call->capacity)) {
         channel_break(channel);
         return 0;
     }

@@ -63,6 +63,12 @@ static int read_payload(struct store_channel *channel, struct payload_pool *pool
     return status;
 }
 
+static int is_valid(const struct wire_request *request)
+{
+    return wire_is_intact(request, sizeof *request) && request->call < CALLS_MAX && request->kind <= WIRE_CLOSE &&
+           request->size <= WIRE_DATA_BYTES_MAX;
+}
+
 /* Returns 0 if the output has no room for the response; then nothing has happened. */
 static int answer(struct store_channel *channel, struct payload_pool *pool, struct wire_request request)
 {
@@ -83,7 +89,7 @@ static int answer(struct store_channel *channel, struct payload_pool *pool, stru
         request_probe(channel, &request);
     response.status = (uint32_t)status;
     response.size = status ? 0 : response.size;
-    memcpy(output, &response, sizeof response);
+    wire_write(output, &response, sizeof response);
     channel->output_end += sizeof response + response.size;
     return 1;
 }
@@ -106,7 +112,7 @@ static int answer_input(struct store_channel *channel, struct payload_pool *pool
     struct wire_request request;
     while (!channel->is_broken && channel_input_size(channel) >= sizeof request) {
         memcpy(&request, channel->input + channel->input_start, sizeof request);
-        if (request.call >= CALLS_MAX || request.kind > WIRE_CLOSE || request.size > WIRE_DATA_BYTES_MAX)
+        if (!is_valid(&request))
             channel_break(channel);
         else if (!answer(channel, pool, request))
             return 0;

@@ -3,6 +3,7 @@
  * Numbers are little-endian. storage/node/read_channels.py opens the connection.
  *
  * A client has at most one request under way for each call number, and responses may come in any order.
+ * Requests and heads end with a checksum: without TLS, a flipped bit could select other, intact blocks.
  */
 #ifndef ATOLL_STORE_WIRE_H
 #define ATOLL_STORE_WIRE_H
@@ -31,6 +32,7 @@ struct wire_request {
     uint8_t device_id[16];
     struct payload_key key;
     uint8_t unused[4];
+    uint8_t checksum[SUM_BYTES];
 };
 
 struct wire_response {
@@ -41,9 +43,22 @@ struct wire_response {
         struct vote vote;
         uint8_t sums[WIRE_BLOCKS_MAX * SUM_BYTES];
     };
+    uint8_t checksum[SUM_BYTES];
 };
 
-_Static_assert(sizeof(struct wire_request) == 104 && sizeof(struct wire_response) == 144, "no padding");
+_Static_assert(sizeof(struct wire_request) == 112 && sizeof(struct wire_response) == 152, "no padding");
 _Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "structures are sent as they are");
+
+/* Copies a request or a head to the output, and fills in its checksum there. */
+static inline void wire_write(uint8_t *output, const void *message, size_t size)
+{
+    memcpy(output, message, size - SUM_BYTES);
+    write_sum(output, size - SUM_BYTES, 0, output + size - SUM_BYTES);
+}
+
+static inline int wire_is_intact(const void *message, size_t size)
+{
+    return has_sum(message, size - SUM_BYTES, 0, (const uint8_t *)message + size - SUM_BYTES);
+}
 
 #endif

@@ -1,12 +1,14 @@
 """In a cluster, C answers only what a majority agrees on, through authenticated channels."""
 
 import struct
-from contextlib import ExitStack, aclosing
+from contextlib import ExitStack, aclosing, suppress
 from itertools import combinations
+from types import SimpleNamespace
 
 import pytest
 import trio
 
+from atoll.world.real_network import stream_pair
 from native.store import Status
 from storage.model.features import NAMES, READ_CHANNELS
 from storage.model.fragments import file_name, map_of
@@ -331,6 +333,63 @@ async def ends(stream):
         return await stream.receive() == b""
     except ConnectionError:
         return True
+
+
+class NoisyNetwork:
+    """Relays a member's channels, and flips a bit in the next transfer of a payload.
+
+    Attributes:
+        offsets: of the bit in the request, and in the response; empty for none.
+    """
+
+    OPEN, KIND_AT = 2, 38
+
+    def __init__(self, nursery, member):
+        self._nursery, self.offsets = nursery, ()
+        channels = member.native.channels
+        channels._world = SimpleNamespace(network=self, random=WORLD.random)
+        for opened in channels._clients.values():
+            member.native._reader.close_channel(opened.channel)
+
+    async def connect(self, address):
+        (near, client), server = stream_pair(), await WORLD.network.connect(address)
+        self._nursery.start_soon(self._relay, client, server)
+        return near
+
+    async def _relay(self, client, server):
+        due = {}
+
+        async def forward(source, target):
+            with suppress(ConnectionError):
+                while data := bytearray(await source.receive()):
+                    if self.offsets and source is client and data[self.KIND_AT] == self.OPEN:
+                        (due[client], due[server]), self.offsets = self.offsets, ()
+                    if (at := due.pop(source, None)) is not None:
+                        data[at] ^= 1
+                    await target.send(data)
+            nursery.cancel_scope.cancel()
+
+        async with aclosing(client), aclosing(server), trio.open_nursery() as nursery:
+            nursery.start_soon(forward, client, server)
+            nursery.start_soon(forward, server, client)
+
+
+async def test_a_bit_that_the_network_flips_is_noticed(tmp_path):
+    in_offset, in_serial = 26, 4
+    async with (
+        running_nodes(tmp_path, 4, POLICIES | {"nodes.tls": False}) as members,
+        trio.open_nursery() as nursery,
+    ):
+        stored = await Stored.put(members, 600 * KIB)
+        reader = stored.outsider
+        network = NoisyNetwork(nursery, reader)
+        for offsets in (in_offset, None), (None, in_serial):
+            await until(reader.is_ready)
+            network.offsets = offsets
+            with pytest.raises(DeclinedError) as declined:
+                await reader.get(stored.bucket, "name", stop=100)
+            assert declined.value.status is Status.UNAVAILABLE
+        nursery.cancel_scope.cancel()
 
 
 async def test_an_older_node_gets_no_channel(tmp_path, monkeypatch):
