@@ -20,15 +20,18 @@ from atoll.world.real import discount_read_ahead
 from native.connection import NativeTls
 from native.store import Reader, Ring, Table
 from storage.model.container import ContainerRecord
-from storage.model.object import decode_object
+from storage.model.mutation import MarkDamaged, MarkFragmentDamaged
+from storage.model.object import POLICY_SIZE_BYTES, decode_object
 from storage.model.path import NAME_HASH_SIZE_BYTES
 from storage.model.seal import unpack_body
 from storage.node.native_devices import NativeDevices
 from storage.node.node import Node
 from storage.node.read_channels import ReadChannels
+from storage.proxy.payloads.copying import REPORT_DEADLINE_S
 from storage.replica import reads
 from storage.replica.interface import ReplicaFailedError
 from storage.replica.local import LocalReplica
+from storage.writer.client import CommitUnknownError, DeviceUnavailableError
 
 HASHES: Final = 256**NAME_HASH_SIZE_BYTES
 TRIM_INTERVAL_S: Final = 30.0
@@ -61,6 +64,7 @@ class NativeReads:
         self._cluster = self._reader.cluster
         self._epoch = -1
         self._probing: set[int] = set()
+        self._is_reporting = False
         self.handle = self._reader.handle
         self.channels = ReadChannels(world, node.peers, self._reader, tls)
         self._devices = NativeDevices(node, self._reader, self.channels)
@@ -99,6 +103,9 @@ class NativeReads:
                         self._probing.add(replica.number)
                         nursery.start_soon(self._probe, replica, bytes(device.probe))
                     device.has_probe = 0
+                if self._cluster.damage.is_found and not self._is_reporting:
+                    self._is_reporting = True
+                    nursery.start_soon(self._report, self._cluster.damage)
 
     async def _follow_rings(self) -> None:
         while True:
@@ -141,6 +148,19 @@ class NativeReads:
         with suppress(ReplicaFailedError):
             await replica.read(reads.STANDING, prefix)
         self._probing.discard(replica.number)
+
+    async def _report(self, damage: Any) -> None:
+        """Ask a device to quarantine a payload, so that repair replaces it. It checks it first."""
+        prefix, write_id = bytes(damage.prefix), bytes(damage.write_id)
+        write = int.from_bytes(prefix[:POLICY_SIZE_BYTES]), prefix[POLICY_SIZE_BYTES:], write_id
+        mark = (
+            MarkDamaged(*write, damage.block)
+            if damage.fragment < 0
+            else MarkFragmentDamaged(*write, damage.fragment, damage.block)
+        )
+        with suppress(DeviceUnavailableError, CommitUnknownError):
+            await self._node.replicas[damage.device].commit([mark], REPORT_DEADLINE_S)
+        self._is_reporting = damage.is_found = False
 
     async def resume(
         self, container: ContainerRecord, packed: bytes, start: int, stop: int

@@ -98,7 +98,8 @@ static void begin_stripe(struct body *body)
 void body_open(struct body *body, struct reader *reader, const struct lookup *lookup, uint64_t start, uint64_t stop)
 {
     const struct record *record = &lookup->record;
-    *body = (struct body){body->buffer, .key.object = lookup->key, .position = start, .stop = stop};
+    *body = (struct body){body->buffer, .key.object = lookup->key, .write_id = record->fields.write_id,
+                          .position = start, .stop = stop};
     memcpy(body->key.id, record->payload_id, STORE_ID_BYTES);
     if (start >= stop || stop > record->stored_bytes)
         body->status = start == stop ? STORE_END : STORE_UNSUPPORTED;
@@ -130,10 +131,26 @@ static int load_window(struct body *body, struct reader *reader, size_t number)
     return payload_read(source->payload, body->stripe.offset, size, window, NULL);
 }
 
+/* Python reads the object again, but perhaps from other devices, and then would not find the damage. */
+static void report_damage(const struct body *body, struct store_cluster *cluster, size_t source)
+{
+    struct store_damage *damage = &cluster->damage;
+    if (damage->is_found)
+        return;
+    int is_copy = body->key.fragment == WHOLE_COPY;
+    *damage = (struct store_damage){1, body->sources[source].device, .fragment = is_copy ? -1 : body->numbers[source],
+                                    .block = body->stripe.offset / BLOCK_BYTES};
+    memcpy(damage->prefix, body->key.object.prefix, STORE_PREFIX_BYTES);
+    memcpy(damage->write_id, is_copy ? body->write_id : body->key.id, STORE_ID_BYTES);
+    cluster_call_python(cluster);
+}
+
 static int load_stripe(struct body *body, struct reader *reader)
 {
     for (size_t i = 0; i < body->source_count; i++) {
         int status = body->missing >> i & 1 ? load_window(body, reader, i) : STORE_READY;
+        if (status == STORE_DAMAGED)
+            report_damage(body, reader->cluster, i);
         if (status == STORE_WAITING)
             reader_await(reader, body->sources[i].device, STORE_PAYLOADS);
         else if (status)

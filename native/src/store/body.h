@@ -21,6 +21,7 @@ struct body {
     uint8_t *buffer; /* BODY_BUFFER_BYTES, which the owner provides */
     int status;
     struct payload_key key;
+    const uint8_t *write_id; /* of its record */
     struct layout layout;
     uint64_t position, stop;
     size_t source_count;

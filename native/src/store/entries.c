@@ -195,7 +195,7 @@ static int find_fragment(struct store_index *index, const struct payload_key *ke
     struct store_text seal = unpack_bytes(&input);
     unpack_bytes(&input);
     if (unpack_boolean(&input))
-        return STORE_DAMAGED;
+        return STORE_ABSENT; /* it is in quarantine */
     return unpack_is_complete(&input) ? find_image(index, key, seal, place) : STORE_UNSUPPORTED;
 }
 
@@ -233,7 +233,7 @@ static int find_copy(struct store_index *index, const struct payload_key *key, u
     if (own.where == WHERE_FILE)
         return find_image(index, key, own.seal, place);
     if (own.where != WHERE_INLINE)
-        return STORE_DAMAGED;
+        return STORE_ABSENT; /* it is in quarantine */
     status = copy_inline(index, key, size, buffer, capacity);
     place->is_in_index = status == STORE_READY;
     return status == STORE_ABSENT ? find_in_packs(index, key, place) : status;

@@ -54,6 +54,15 @@ struct store_ring {
     struct store_table holders; /* of the fragments, in their order; its width is 0 for copies */
 };
 
+/* A payload that has failed its check. Python asks the device to quarantine it. */
+struct store_damage {
+    int is_found; /* Python resets it; until then, no other damage is noted */
+    uint32_t device;
+    uint8_t prefix[STORE_PREFIX_BYTES], write_id[STORE_ID_BYTES];
+    int fragment; /* its number, or -1 for a whole copy */
+    uint64_t block;
+};
+
 /* Python owns the arrays, and may replace them between any two calls. */
 struct store_cluster {
     uint8_t salt[32];
@@ -61,6 +70,7 @@ struct store_cluster {
     int attention;         /* an eventfd that is signalled when there is work for Python */
     uint64_t epoch, floor; /* see storage/placement/epochs.py */
     long read_ahead;       /* disk input that non-blocking reads have started; Python resets it */
+    struct store_damage damage;
     struct store_device *devices;
     size_t device_count;
     const struct store_ring *rings;

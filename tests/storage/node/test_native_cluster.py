@@ -279,6 +279,25 @@ async def test_python_takes_over_from_a_damaged_device(members, policy):
         assert sent + b"".join([bytes(one) async for one in pieces]) == stored.data
 
 
+async def test_damage_is_quarantined_even_if_python_reads_other_devices(members):
+    for policy in ("copies", "coded"):
+        stored = await Stored.put(members, 4 * MIB, policy)
+        name, fragments = stored.record.payload_id, map_of(stored.record)
+        if fragments:
+            await index_fragments(members, stored.record, stored.name.prefix)
+        for damaged, reader in zip(
+            stored.voters, (stored.voters[0], stored.outsider), strict=False
+        ):
+            suffix = bytes([fragments.devices.index(number_of(damaged))] if fragments else [])
+            path, _ = await replica_of(damaged).locate(name + suffix)
+            flip(path, 3 * MIB // 2)
+            reader.avoided = set(map(number_of, stored.voters)) - {number_of(damaged)}
+            assert await stored.reason(reader) is Status.DAMAGED
+            with trio.fail_after(10):
+                await until(lambda path=path: not path.exists())
+            assert (path.parents[2] / "quarantine" / path.name).exists()
+
+
 @pytest.mark.long
 async def test_a_cold_index_of_another_node_becomes_warm(members):
     stored = await Stored.put(members, 100)

@@ -139,6 +139,7 @@ async def test_a_multipart_object_consists_of_exactly_its_parts(member, bucket):
 
 @pytest.mark.parametrize("size_bytes", [30 * KIB, 600 * KIB, 2 * MIB])
 async def test_no_flipped_bit_of_an_image_is_served(member, bucket, size_bytes):
+    member.native._is_reporting = True  # so that nothing is quarantined
     record = await member.put(bucket, "name", data := data_of(size_bytes))
     path, offset = await member.node.replicas[0].locate(record.payload_id)
     end = path.stat().st_size - offset
@@ -157,6 +158,7 @@ async def test_no_flipped_bit_of_an_image_is_served(member, bucket, size_bytes):
 
 
 async def test_no_flipped_bit_of_the_index_is_served(member, bucket):
+    member.native._is_reporting = True  # so that nothing is quarantined
     record = await member.put(bucket, "name", data_of(4096))
     prefix = member.store.records.writes.name(bucket, "name").prefix
     index = member.node.devices[0].index
