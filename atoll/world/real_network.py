@@ -112,6 +112,15 @@ class SocketStream:
         if self._sock.family != socket.AF_UNIX:
             self._sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, 0)
 
+    def detect_silence(self, silence_s: int) -> None:
+        """Break a TCP connection, even an idle one, whose other end is silent for so long."""
+        sock = self._sock
+        if sock.family != socket.AF_UNIX:
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, silence_s * 1000)
+            for option in (socket.TCP_KEEPIDLE, socket.TCP_KEEPINTVL):
+                sock.setsockopt(socket.IPPROTO_TCP, option, silence_s // 2)
+
     def receive_up_to(self, size_bytes: int) -> None:
         """Limit what `receive` returns at once."""
         self._receive_bytes = size_bytes

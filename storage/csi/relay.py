@@ -5,7 +5,6 @@ TLS runs between QEMU and the node, so the relay sees no data.
 
 from __future__ import annotations
 
-import os
 from collections.abc import Sequence
 from contextlib import aclosing, suppress
 from typing import Final
@@ -61,17 +60,8 @@ class Relay:
             async with aclosing(await self._network.connect(address)) as server:
                 if greeting := bytes(await server.receive()):
                     scope.deadline = float("inf")
-                    _detect_silence(server)
+                    if isinstance(server, SocketStream):
+                        server.detect_silence(SILENCE_S)
                     await client.send(greeting)
                     await splice(End(client, client), End(server, server))
         return bool(greeting)
-
-
-def _detect_silence(stream: Stream) -> None:
-    if isinstance(stream, SocketStream):
-        socket = trio.socket
-        with socket.socket(fileno=os.dup(stream.descriptor())) as same:
-            same.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-            same.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, SILENCE_S * 1000)
-            for option in (socket.TCP_KEEPIDLE, socket.TCP_KEEPINTVL):
-                same.setsockopt(socket.IPPROTO_TCP, option, SILENCE_S // 2)

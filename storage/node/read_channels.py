@@ -35,8 +35,10 @@ HANDSHAKE_S: Final = 5.0
 CHECK_INTERVAL_S: Final = 0.5
 RETRY_S_MAX: Final = 30.0
 SERVED_MAX: Final = 1024
+SILENCE_S: Final = 20
+"""Channels have no heartbeat, so the kernel has to notice that a link or firewall drops one."""
 IDLE_S_MAX: Final = 900.0
-"""A server closes a silent channel, whose client may have vanished with payloads open."""
+"""A server closes an unused channel, which frees its buffers and any payloads that are open."""
 log = get_logger()
 
 
@@ -129,6 +131,7 @@ class ReadChannels:
         async with aclosing(await self._world.network.connect(key[0])) as socket:
             if not isinstance(socket, SocketStream):
                 raise ConnectionRefusedError("a channel needs a real socket")
+            socket.detect_silence(SILENCE_S)
             await (stream := NativeStream(socket)).send(GREETING)
             handshake = await self._prepare(stream, key[0], is_server=False)
             await handshake.call(None, HANDSHAKE_BYTES_MAX)
@@ -149,6 +152,7 @@ class ReadChannels:
             OSError, ProtocolError, PeerRefusedError: the handshake failed.
         """
         socket.allow_unsent()
+        socket.detect_silence(SILENCE_S)
         stream = NativeStream(socket)
         if await stream.receive_exactly(len(GREETING)) != GREETING:
             raise ProtocolError("a read channel of an unknown version")

@@ -1,5 +1,6 @@
 """In a cluster, C answers only what a majority agrees on, through authenticated channels."""
 
+import socket
 import struct
 from contextlib import ExitStack, aclosing, suppress
 from itertools import combinations
@@ -9,7 +10,7 @@ import pytest
 import trio
 
 from atoll.world.real_network import stream_pair
-from native.store import Status
+from native.store import Reader, Status
 from storage.model.features import NAMES, READ_CHANNELS
 from storage.model.fragments import file_name, map_of
 from storage.model.object import FRAGMENTS, TABLE, Location, Where, decode_object, encode_object
@@ -352,6 +353,25 @@ async def ends(stream):
         return await stream.receive() == b""
     except ConnectionError:
         return True
+
+
+async def test_a_channel_whose_packets_are_dropped_ends(tmp_path, monkeypatch):
+    """The nodes' other connections work, as behind a firewall that forgets idle ones."""
+
+    def open_and_cut(self, stream, *, is_server):
+        with socket.fromfd(stream.descriptor(), socket.AF_INET, socket.SOCK_STREAM) as same:
+            same.setsockopt(socket.IPPROTO_IP, ip_minttl, 255)  # no packet has as much
+        cut.append(open_channel(self, stream, is_server=is_server))
+        return cut[-1]
+
+    ip_minttl, open_channel, cut = 21, Reader.open_channel, []
+    monkeypatch.setattr(read_channels, "SILENCE_S", 2, raising=False)
+    monkeypatch.setattr(Reader, "open_channel", open_and_cut)
+    async with running_nodes(tmp_path, 2, {"nodes.tls": False}):
+        first = cut.copy()
+        assert len(first) >= 8
+        with trio.fail_after(15):
+            await until(lambda: all(channel.messages < 0 for channel in first))
 
 
 class NoisyNetwork:
