@@ -198,11 +198,8 @@ class Reader:
     def close_channel(self, channel: Channel) -> None:
         """Close a channel, and fail the reads that wait for it."""
         pointer, channel.pointer = channel.pointer, ffi.NULL
-        if pointer == ffi.NULL:
-            return
-        for device in self._devices:
-            device.channels = [ffi.NULL if one == pointer else one for one in device.channels]
-        lib.store_channel_close(self.handle, pointer)
+        if pointer != ffi.NULL:
+            lib.store_channel_close(self.handle, pointer)
 
     def take_fetches(self) -> Iterator[tuple[int, Any]]:
         """Yield each payload that needs its disk, after the number of its device."""

@@ -95,7 +95,9 @@ class NativeReads:
                 await trio.lowlevel.wait_readable(self._cluster.attention)
                 os.eventfd_read(self._cluster.attention)
                 self.refresh()
-                self.channels.close_ended()
+                if self._cluster.has_broken_channel:
+                    self.channels.close_ended()
+                    self._cluster.has_broken_channel = False
                 for number, payload in self._reader.take_fetches():
                     nursery.start_soon(self._fetch, number, payload)
                 for replica, device in self._devices.local:

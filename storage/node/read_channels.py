@@ -151,6 +151,7 @@ class ReadChannels:
         Raises:
             OSError, ProtocolError, PeerRefusedError: the handshake failed.
         """
+        self._check_capacity()  # a client backs off only if its handshake fails
         socket.allow_unsent()
         socket.detect_silence(SILENCE_S)
         stream = NativeStream(socket)
@@ -158,10 +159,13 @@ class ReadChannels:
             raise ProtocolError("a read channel of an unknown version")
         handshake = await self._prepare(stream, "a node", is_server=True)
         await handshake.serve(HANDSHAKE_BYTES_MAX)
-        if not self._is_running or len(self._served) >= SERVED_MAX:
-            raise ConnectionRefusedError("no further read channel can be served")
+        self._check_capacity()
         channel = self._reader.open_channel(stream, is_server=True)
         self._served.append(_Open(channel, handshake.trust, trio.current_time()))
+
+    def _check_capacity(self) -> None:
+        if not self._is_running or len(self._served) >= SERVED_MAX:
+            raise ConnectionRefusedError("no further read channel can be served")
 
 
 async def divert_read_channel(channels: ReadChannels | None, stream: Stream) -> bool:

@@ -208,10 +208,10 @@ static int feed_response(void)
 
 static void close_channel(void)
 {
-    for (size_t i = 0; i < DEVICES; i++)
-        devices[i].channels[STORE_RECORDS] = devices[i].channels[STORE_PAYLOADS] = NULL;
     if (channel)
         store_channel_close(store, channel);
+    for (size_t i = 0; i < DEVICES; i++)
+        REQUIRE(!devices[i].channels[STORE_RECORDS] && !devices[i].channels[STORE_PAYLOADS]);
     channel = NULL;
 }
 

@@ -14,6 +14,7 @@ struct store_channel *channel_new(struct store_cluster *cluster, int epoll, stru
     struct store_channel *channel = mmap(NULL, sizeof *channel, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     if (channel == MAP_FAILED)
         return NULL;
+    madvise(channel, sizeof *channel, MADV_NOHUGEPAGE); /* adjacent channels would share large pages */
     channel->cluster = cluster;
     channel->epoll = epoll;
     channel->is_server = is_server;
@@ -39,6 +40,7 @@ void channel_break(struct store_channel *channel)
     channel->is_broken = 1;
     epoll_ctl(channel->epoll, EPOLL_CTL_DEL, connection_socket(channel->connection), NULL);
     connection_shutdown(channel->connection);
+    channel->cluster->has_broken_channel = 1;
     cluster_call_python(channel->cluster);
 }
 

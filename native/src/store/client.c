@@ -128,6 +128,10 @@ void client_run(struct client *client, struct store_channel *channel)
 
 void client_end(struct client *client, struct store_channel *channel)
 {
+    for (size_t i = 0; i < client->cluster->device_count; i++)
+        for (int traffic = 0; traffic < STORE_TRAFFIC_COUNT; traffic++)
+            if (client->cluster->devices[i].channels[traffic] == channel)
+                client->cluster->devices[i].channels[traffic] = NULL;
     for (struct store_channel **link = &client->unsent; *link; link = &(*link)->next_unsent)
         if (*link == channel) {
             *link = channel->next_unsent;

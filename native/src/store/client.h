@@ -42,7 +42,7 @@ void client_cancel(struct client *client, struct call *call);
 void client_send(struct client *client);
 void client_run(struct client *client, struct store_channel *channel);
 
-/* Fails the calls of a channel that is about to be freed. */
+/* Forgets a channel that is about to be freed, and fails its calls. */
 void client_end(struct client *client, struct store_channel *channel);
 
 #endif

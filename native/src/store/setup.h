@@ -70,6 +70,7 @@ struct store_cluster {
     int attention;         /* an eventfd that is signalled when there is work for Python */
     uint64_t epoch, floor; /* see storage/placement/epochs.py */
     long read_ahead;       /* disk input that non-blocking reads have started; Python resets it */
+    int has_broken_channel; /* Python resets it */
     struct store_damage damage;
     struct store_device *devices;
     size_t device_count;
@@ -113,7 +114,7 @@ struct store_channel *store_channel_open(struct store *store, struct connection 
 /* Returns how many messages it has received, or -1 once it is broken. */
 int64_t store_channel_messages(const struct store_channel *channel);
 
-/* No device may refer to the channel any more. */
+/* Also removes it from the devices, and fails the reads that wait for it. */
 void store_channel_close(struct store *store, struct store_channel *channel);
 
 #endif

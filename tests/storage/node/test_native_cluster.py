@@ -333,7 +333,7 @@ async def test_channels_end_with_their_key_and_come_back(members, monkeypatch):
             await trio.sleep(0.05)
 
 
-async def test_a_channel_needs_the_version_and_the_key(tmp_path):
+async def test_a_channel_needs_the_version_a_place_and_the_key(tmp_path, monkeypatch):
     async with running_nodes(tmp_path, 2, {"nodes.tls": False}) as (client, server):
         address, channels = server.node.identity.address, client.native.channels
         before = len(server.native.channels._served)
@@ -341,6 +341,10 @@ async def test_a_channel_needs_the_version_and_the_key(tmp_path):
             async with aclosing(await WORLD.network.connect(address)) as stream:
                 await stream.send(greeting)
                 assert await ends(stream)
+        with monkeypatch.context() as patch:
+            patch.setattr(read_channels, "SERVED_MAX", before)
+            with pytest.raises(ConnectionError):
+                await channels._connect((address, 0))
         peers = client.node.peers
         peers.identity = Identity(peers.identity.hello, bytes(32))
         with pytest.raises(read_channels.PeerRefusedError, match="another cluster key"):

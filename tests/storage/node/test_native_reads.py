@@ -1,5 +1,6 @@
 """On one node, C reads what Python reads, or declines."""
 
+import math
 import os
 from contextlib import closing, nullcontext
 from unittest.mock import Mock
@@ -14,7 +15,7 @@ from storage.device.lmdb_index import LmdbIndex
 from storage.model.container import VERSIONING
 from storage.model.object import NULL_VERSION, TABLE
 from storage.model.versions import version_key
-from storage.node import native_devices
+from storage.node import native_devices, read_channels
 from storage.proxy.engine import Attributes, Versioning
 from tests.storage.node.native_nodes import (
     ACCOUNT,
@@ -183,6 +184,18 @@ async def test_a_cold_payload_is_fetched_by_a_thread(member, bucket):
         evict((await member.node.replicas[0].locate(record.payload_id))[0])
         assert (await member.get(bucket, "name"))[1] == data_of(size_bytes)
     assert timer.totals()[0] > before
+
+
+async def test_a_fetch_does_not_check_all_channels(member, bucket, monkeypatch):
+    """A large cluster has hundreds of them."""
+    record = await member.put(bucket, "name", data := data_of(2 * MIB))
+    path, _ = await member.node.replicas[0].locate(record.payload_id)
+    monkeypatch.setattr(read_channels, "CHECK_INTERVAL_S", math.inf)
+    monkeypatch.setattr(member.native.channels, "close_ended", checks := Mock())
+    for _ in range(3):
+        evict(path)
+        assert (await member.get(bucket, "name"))[1] == data
+    assert checks.call_count <= 1  # the last periodic one
 
 
 async def test_a_lookup_that_waits_for_the_disk_is_reported(member, bucket, tmp_path):
