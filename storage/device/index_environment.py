@@ -179,7 +179,7 @@ class Environment:
 
     def share(self) -> SharedIndex:
         """Let native code read the index until it is remapped or closed; only a user may call."""
-        if self._shared is None:
+        if self._shared is None or not self._shared.pointer:  # descriptors may have been lacking
             self._shared = SharedIndex(self.env, memoryview(self.header)[FLAG_OFFSET:])
         return self._shared
 

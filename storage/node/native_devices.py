@@ -11,7 +11,7 @@ import xxhash
 from atoll.log import get_logger
 from native.store import DEVICES_MAX, Reader, Traffic
 from storage.device.lmdb_index import LmdbIndex
-from storage.model.index import IndexFailedError
+from storage.model.index import IndexFailedError, IndexFullError
 from storage.node.node import Node
 from storage.node.read_channels import ReadChannels
 from storage.replica.interface import Replica
@@ -83,7 +83,7 @@ class NativeDevices:
             return
         try:
             shared = opened.index.share()
-        except IndexFailedError:
+        except (IndexFailedError, IndexFullError):
             return  # the engine's next read reports it
         if not self._reader.set_local(replica.number, shared, opened.folder.payloads.root):
             if replica.number not in self._unreadable:

@@ -142,12 +142,13 @@ class NativeReads:
         """Wait for a disk for as long as it takes. The read has its own deadline."""
         replica = self._node.replicas.get(number)
         timed = (replica.read_timer.run,) if isinstance(replica, LocalReplica) else ()
-        await self._threads.run_apart(*timed, self._reader.fetch, payload)
+        with suppress(RuntimeError):  # no thread can be started; C soon declines the read
+            await self._threads.run_apart(*timed, self._reader.fetch, payload)
         self._reader.end_fetch(payload)
 
     async def _probe(self, replica: LocalReplica, prefix: bytes) -> None:
         """Repeat a lookup that another node was refused, so that a cold index can become warm."""
-        with suppress(ReplicaFailedError):
+        with suppress(ReplicaFailedError, RuntimeError):  # see `_fetch`
             await replica.read(reads.STANDING, prefix)
         self._probing.discard(replica.number)
 

@@ -10,9 +10,11 @@ import trio
 
 from native._kernels import ffi
 from native.store import SharedIndex, Status
+from storage.device import index_environment
 from storage.device.index_compaction import Compaction
 from storage.device.lmdb_index import LmdbIndex
 from storage.model.container import VERSIONING
+from storage.model.index import IndexFullError
 from storage.model.object import NULL_VERSION, TABLE
 from storage.model.versions import version_key
 from storage.node import native_devices, read_channels
@@ -323,3 +325,30 @@ async def test_an_index_that_cannot_be_shared_is_reported_once(member, bucket, m
         member.native._devices.expire()
         assert await member.reason(bucket, "first") is Status.UNAVAILABLE
     assert log.warning.call_count == 1
+
+
+async def test_an_index_is_shared_again_after_a_shortage(member, bucket, monkeypatch):
+    index = member.node.devices[0].index
+    for target, name, replacement in (
+        (index_environment, "SharedIndex", lambda *_: SharedIndex(object(), b"\0")),
+        (index, "share", Mock(side_effect=IndexFullError("no space to replay the journal"))),
+    ):
+        index._environment.remap(2**32)
+        with monkeypatch.context() as patch:
+            patch.setattr(target, name, replacement)
+            member.native._devices.expire()
+            assert await member.reason(bucket, "first") is Status.UNAVAILABLE
+        member.native._devices.expire()
+        assert await member.reason(bucket, "first") is Status.READY
+
+
+async def test_the_reader_survives_if_no_thread_can_be_started(member, bucket, monkeypatch):
+    record = await member.put(bucket, "name", data := data_of(2 * MIB))
+    evict((await member.node.replicas[0].locate(record.payload_id))[0])
+    failing = Mock(side_effect=RuntimeError("can't start new thread"))
+    with monkeypatch.context() as patch:
+        patch.setattr(member.native._threads, "run_apart", failing)
+        # The kernel's read-ahead may deliver the bytes before C gives up.
+        assert await member.reason(bucket, "name") in (Status.COLD, Status.READY)
+        assert failing.called
+    assert (await member.get(bucket, "name"))[1] == data
