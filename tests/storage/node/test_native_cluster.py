@@ -359,6 +359,7 @@ async def ends(stream):
         return True
 
 
+@pytest.mark.long
 async def test_a_channel_whose_packets_are_dropped_ends(tmp_path, monkeypatch):
     """The nodes' other connections work, as behind a firewall that forgets idle ones."""
 
