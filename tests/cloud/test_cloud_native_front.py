@@ -16,7 +16,7 @@ from http.client import HTTPResponse
 
 import pytest
 import trustme
-from botocore.auth import S3SigV4Auth
+from botocore.auth import S3SigV4Auth, S3SigV4QueryAuth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
@@ -78,6 +78,13 @@ class Store:
         fields = {"Host": host, "Content-Length": len(body), **request.headers}
         lines = "".join(f"{field}: {value}\r\n" for field, value in fields.items())
         return f"{method} /bucket/{name} HTTP/1.1\r\n{lines}\r\n".encode() + body
+
+    def presigned(self, name, expires):
+        host, signer = f"127.0.0.1:{self.cloud.port}", self._signer
+        request = AWSRequest("GET", f"http://{host}/bucket/{name}")
+        S3SigV4QueryAuth(signer.credentials, "s3", signer._region_name, expires).add_auth(request)
+        target = request.url.removeprefix(f"http://{host}")
+        return f"GET {target} HTTP/1.1\r\nHost: {host}\r\n\r\n".encode()
 
     def is_native(self, response):
         return response.headers["x-amz-request-id"][:8] != self._python_id
@@ -240,6 +247,18 @@ def test_a_run_of_declines_only_postpones_native_reads(store):
         assert {client.call("HEAD", "missing").status for _ in range(40)} == {404}
         client.warm_up()
     wait_for(lambda: store.outcome("skipped") and store.outcome("absent"))
+
+
+def test_a_lifetime_with_too_many_digits_is_refused_as_in_python(store):
+    def attempt():
+        client.warm_up()
+        client.sock.sendall(b"".join(store.presigned("small", "60".zfill(n)) for n in (12, 13)))
+        longest, too_long = client.read("GET"), client.read("GET")
+        assert (longest.status, too_long.status) == (200, 400)
+        return store.is_native(longest)
+
+    with store.connect() as client:
+        wait_for(attempt)
 
 
 def test_a_stalled_client_is_dropped_and_delays_nobody(store):

@@ -13,6 +13,7 @@
 enum {
     SKEW_S_MAX = 15 * 60,
     EXPIRES_S_MAX = 7 * 24 * 3600,
+    EXPIRES_DIGITS_MAX = 12, /* with leading zeros */
     DAY_BYTES = 8,
     SCOPE_PARTS = 4,
     CANONICAL_BYTES_MAX = 2 * FRONT_HEAD_BYTES_MAX
@@ -84,7 +85,7 @@ int read_claim(const struct request *request, struct claim *claim)
 static int is_current(const struct claim *claim, int64_t now_s)
 {
     int64_t signed_s = parse_signing_date(claim->timestamp);
-    if (signed_s < 0 || signed_s > now_s + SKEW_S_MAX)
+    if (signed_s < 0 || signed_s > now_s + SKEW_S_MAX || claim->expires.size > EXPIRES_DIGITS_MAX)
         return 0;
     int64_t lifetime_s = claim->expires.data ? text_number(claim->expires) : SKEW_S_MAX;
     return lifetime_s >= 1 && lifetime_s <= EXPIRES_S_MAX && now_s <= signed_s + lifetime_s;
