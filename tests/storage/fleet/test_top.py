@@ -5,6 +5,7 @@ import json
 import msgpack
 import pytest
 
+from atoll.metrics.table import LATENCY_BOUNDS_S
 from atoll.supervisor.channel import MESSAGE_SIZE_BYTES_MAX
 from storage.fleet.top import summarize, table, unreported_nodes
 from storage.model.activity import NAMES_MAX, OTHERS
@@ -41,6 +42,15 @@ def test_reports_are_bounded_and_forget_old_requests():
     assert (rows[0]["name"], rows[1]["name"][:2]) == (OTHERS, "0😀")
     assert sum(row["requests_per_s"] for row in rows) == pytest.approx((NAMES_MAX + 4) / 5)
     assert summarize({"n": report(worker, now_s=10)}, "bucket") == []
+
+
+def test_reads_that_are_merged_count_like_single_ones():
+    single, merged, histogram = Traffic("a", 0), Traffic("a", 0), [0] * (len(LATENCY_BOUNDS_S) + 1)
+    for position, duration_s in ((0, 0.00005), (4, 0.002), (4, 0.002), (-1, 60.0)):
+        single.count(200, 1000, 0, duration_s, "GetObject", "photos")
+        histogram[position] += 1
+    merged.merge(histogram, 4000, "GetObject", "photos")
+    assert (merged.report(), merged.rates(4)) == (single.report(), single.rates(4))
 
 
 def test_a_path_that_is_not_utf_8_does_not_break_the_nodes_report():
