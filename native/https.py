@@ -6,7 +6,6 @@ Native code cannot use a connection of Python's `ssl`; see `native.connection`.
 from __future__ import annotations
 
 import socket
-import ssl
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -14,6 +13,7 @@ from typing import Any, Final
 import trio
 
 from atoll.certificates import Certificates
+from atoll.http import tls_context
 from atoll.http.response import Parts
 from atoll.http.transport import TURN_BYTES, SocketTransport
 from atoll.waits import Waiting
@@ -46,8 +46,9 @@ class Https:
 
 
 def _context(certificate_chain: Path, private_key: Path) -> NativeTls:
+    # Python's context comes first, so that both refuse the same files with the same message.
+    ciphers = tls_context(certificate_chain, private_key).get_ciphers()
     tls = NativeTls(certificate_chain, private_key)
-    ciphers = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).get_ciphers()
     names = ":".join(cipher["name"] for cipher in ciphers)
     if not lib.tls_context_serve_https(tls.pointer, names.encode("ascii")):
         raise ValueError("the system's OpenSSL has none of Python's ciphers")

@@ -105,14 +105,16 @@ int main(int count, char **arguments)
     need(count == 3, "usage: connection_fuzz PEM RUNS");
     const char *error = "";
     struct ssl_ctx_st *tls = tls_context_new(arguments[1], arguments[1], arguments[1], &error);
-    need(tls != NULL, error);
+    struct ssl_ctx_st *https = tls_context_new(arguments[1], arguments[1], arguments[1], &error);
+    need(tls && https && tls_context_serve_https(https, "ECDHE"), error);
     for (size_t i = 0; i < DATA_BYTES; i++)
         data[i] = (uint8_t)draw(256);
     for (run_number = 0; run_number < strtoull(arguments[2], NULL, 10); run_number++) {
         seed = run_number << 32;
-        fuzz(draw(5) ? tls : NULL);
+        fuzz(!draw(5) ? NULL : draw(2) ? tls : https);
     }
     tls_context_free(tls);
+    tls_context_free(https);
     printf("%llu\n", (unsigned long long)checked);
     return 0;
 }

@@ -24,7 +24,8 @@ struct connection {
     int socket;
     SSL *tls;         /* NULL if it is plain */
     BIO *records;     /* the socket's end of the buffers */
-    size_t encrypted; /* bytes whose records are not sent completely; they still count as unsent */
+    int is_released;  /* whether the buffers are empty, and have no memory */
+    size_t encrypted; /* bytes that are in records already, but were not reported as sent */
     int has_failed;   /* nothing more is sent or received */
     const char *error;
 };
@@ -150,10 +151,36 @@ static int start_tls(struct connection *connection, SSL_CTX *context, int is_ser
     return 0;
 }
 
+/* If OpenSSL frees its own buffers while they are empty, this frees the much larger pair too. */
+static void release_buffers(struct connection *connection)
+{
+    BIO *records = connection->records;
+    if (!(SSL_get_mode(connection->tls) & SSL_MODE_RELEASE_BUFFERS) || BIO_ctrl_pending(records) ||
+        BIO_ctrl_wpending(records))
+        return;
+    connection->is_released = BIO_destroy_bio_pair(records);
+    (void)BIO_set_write_buf_size(records, 1); /* a change of the size frees the memory */
+    (void)BIO_set_write_buf_size(SSL_get_rbio(connection->tls), 1);
+}
+
+/* Undoes release_buffers. It must precede every call by which OpenSSL reads or writes. Returns 0 or -1. */
+static int restore_buffers(struct connection *connection)
+{
+    if (!connection->is_released)
+        return 0;
+    BIO *inner = SSL_get_rbio(connection->tls), *records = connection->records;
+    if (!BIO_set_write_buf_size(inner, BUFFER_BYTES) || !BIO_set_write_buf_size(records, BUFFER_BYTES) ||
+        !BIO_make_bio_pair(inner, records))
+        return fail(connection, tls_take_error());
+    connection->is_released = 0;
+    return 0;
+}
+
 int connection_handshake(struct connection *connection, SSL_CTX *context, int is_server)
 {
     ERR_clear_error();
-    if (connection->has_failed || (!connection->tls && start_tls(connection, context, is_server)))
+    if (connection->has_failed ||
+        (connection->tls ? restore_buffers(connection) : start_tls(connection, context, is_server)))
         return -1;
     for (;;) {
         int result = SSL_do_handshake(connection->tls), moved;
@@ -161,11 +188,25 @@ int connection_handshake(struct connection *connection, SSL_CTX *context, int is
             return -1;
         if ((moved = send_records(connection, 0)) <= 0)
             return moved ? -1 : HANDSHAKE_WRITES;
-        if (result == 1)
+        if (result == 1) {
+            release_buffers(connection);
             return HANDSHAKE_DONE;
+        }
         if ((moved = receive_records(connection)) <= 0)
             return moved ? -1 : HANDSHAKE_READS;
     }
+}
+
+/*
+ * After a short send: returns about how many of the encrypted bytes have left, but never all.
+ * Without this, a slow peer would seem to stand still until it has taken SEND_BYTES.
+ */
+static size_t take_progress(struct connection *connection)
+{
+    size_t pending = BIO_ctrl_pending(connection->records);
+    size_t progress = connection->encrypted > pending ? connection->encrypted - pending : 0;
+    connection->encrypted -= progress;
+    return progress;
 }
 
 int64_t connection_send(struct connection *connection, const void *data, size_t length)
@@ -176,6 +217,8 @@ int64_t connection_send(struct connection *connection, const void *data, size_t 
         return send_raw(connection, data, length, 0);
     if (length < connection->encrypted)
         return fail(connection, "an earlier send was abandoned");
+    if (restore_buffers(connection))
+        return -1;
     size_t sent = 0;
     while (sent < length) {
         size_t piece = length - sent <= LAST_BYTES ? length - sent : SEND_BYTES;
@@ -184,10 +227,11 @@ int64_t connection_send(struct connection *connection, const void *data, size_t 
             return fail(connection, tls_take_error());
         int result = send_records(connection, sent + connection->encrypted < length ? MSG_MORE : 0);
         if (result <= 0)
-            return result ? -1 : (int64_t)sent;
+            return result ? -1 : (int64_t)(sent + take_progress(connection));
         sent += connection->encrypted;
         connection->encrypted = 0;
     }
+    release_buffers(connection);
     return (int64_t)sent;
 }
 
@@ -198,7 +242,7 @@ int connection_tls_version(const struct connection *connection)
 
 int connection_end_tls(struct connection *connection)
 {
-    if (connection->has_failed || !connection->tls || connection->encrypted)
+    if (connection->has_failed || !connection->tls || connection->encrypted || restore_buffers(connection))
         return -1;
     if (!(SSL_get_shutdown(connection->tls) & SSL_SENT_SHUTDOWN) && SSL_shutdown(connection->tls) < 0)
         return fail(connection, tls_take_error());
@@ -219,6 +263,8 @@ static int64_t receive(struct connection *connection, char *data, size_t capacit
         return -connection->has_failed;
     if (!connection->tls)
         return transferred(connection, recv(connection->socket, data, capacity, MSG_DONTWAIT | flags));
+    if (restore_buffers(connection))
+        return -1;
     int result = 0, is_drained = 0;
     size_t length = 0, got;
     ERR_clear_error();
@@ -233,6 +279,7 @@ static int64_t receive(struct connection *connection, char *data, size_t capacit
         else if ((result = check_tls(connection, 0)) || !length)
             break;
     } while (!flags && length < capacity);
+    release_buffers(connection);
     return length ? (int64_t)length : result; /* the next call reports an error again */
 }
 

@@ -21,7 +21,8 @@ struct ssl_ctx_st *tls_context_new(const char *certificate, const char *key, con
 
 /*
  * Adapts a context without an authority to clients of HTTPS: it offers HTTP/1.1 by ALPN, resumes
- * sessions, and allows these ciphers for TLS 1.2. Returns 0 on failure.
+ * sessions, allows these ciphers for TLS 1.2, and keeps no buffers for idle connections.
+ * Returns 0 on failure.
  */
 int tls_context_serve_https(struct ssl_ctx_st *context, const char *ciphers);
 void tls_context_free(struct ssl_ctx_st *context);
