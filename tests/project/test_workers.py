@@ -30,6 +30,7 @@ def log(word):
 """
 CONFTEST = """
 signal.signal(signal.SIGINT, signal.default_int_handler)  # background jobs ignore it
+sys.modules["tests.workers"].wait_for_compiler = lambda: None  # the outer run may be compiling
 
 @pytest.fixture(scope="session")
 def shared():
