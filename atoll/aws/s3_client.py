@@ -303,7 +303,7 @@ class S3Client:
     async def _list(self, root: str, bucket: str, query: Strings) -> ObjectPage:
         document = await self.document(root, bucket, "", {"encoding-type": "url", **query})
         try:
-            page = _read_page(document)
+            page = read_page(document)
         except ValueError as error:
             raise RemoteS3Error(f"{self.host} sent an invalid listing: {error}") from error
         if page.following and page.following.items() <= query.items():
@@ -322,19 +322,24 @@ class S3Client:
     def _check(self, answer: HttpAnswer) -> HttpAnswer:
         if answer.status // 100 == 2:
             return answer
-        region = answer.headers.get("x-amz-bucket-region", "")
-        try:
-            error = parse(answer.body, "Error")
-            region = region or error.value("Region") or ""
-            code, message = error.value("Code") or "", error.value("Message") or ""
-        except XmlError:
-            code = message = ""
-        details = f" {code[:100]}: {message[:300]}" if code else ""
-        text = f"{self.host} answered {answer.status}{details}"
-        raise RemoteS3Error(text, answer.status, code, answer.headers, region)
+        raise error_of(answer, self.host)
 
 
-def _read_page(root: Element) -> ObjectPage:
+def error_of(answer: HttpAnswer, sender: str) -> RemoteS3Error:
+    """Return the error that an answer reports."""
+    region = answer.headers.get("x-amz-bucket-region", "")
+    try:
+        error = parse(answer.body, "Error")
+        region = region or error.value("Region") or ""
+        code, message = error.value("Code") or "", error.value("Message") or ""
+    except XmlError:
+        code = message = ""
+    details = f" {code[:100]}: {message[:300]}" if code else ""
+    text = f"{sender} answered {answer.status}{details}"
+    return RemoteS3Error(text, answer.status, code, answer.headers, region)
+
+
+def read_page(root: Element) -> ObjectPage:
     """Parse a listing.
 
     Raises:

@@ -61,6 +61,7 @@ ROOMS = {
         "s3",
         "swift",
         "access_review",
+        "buckets",
         "importer",
         "sites",
         "minio",

@@ -1,0 +1,1 @@
+"""Configures buckets and restores their objects, as a client of the S3 API."""
