@@ -89,7 +89,7 @@ def up(
     from functools import partial
 
     from atoll.data_folder import DataFolder, refuse_minio_data
-    from atoll.up.environment import settings_in
+    from atoll.up.environment import WEBHOOKS, settings_in
     from atoll.up.flags import parse_assignment
     from atoll.up.restart import VARIABLE, Restart
     from atoll.up.start import start
@@ -98,7 +98,7 @@ def up(
     folder, world, environment = DataFolder(data.absolute()), real_world(), dict(os.environ)
     refuse_minio_data(folder.root)
     variables = settings_in(os.environ)
-    for name in ("ATOLL_SECRET_KEY", VARIABLE):  # QEMU and other programs would inherit them
+    for name in ("ATOLL_SECRET_KEY", WEBHOOKS, VARIABLE):  # other programs would inherit them
         os.environ.pop(name, None)
     by_flag = {"--set": dict(map(parse_assignment, assignments)), **_settings_by_flag(options)}
     saves = save and VARIABLE not in environment

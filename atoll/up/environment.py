@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Mapping
 from pathlib import Path
+from typing import Final
 
 from atoll.errors import OperatorError
 from atoll.secret_input import read_small_file
+
+WEBHOOKS: Final = "ATOLL_WEBHOOKS"
+"""The image passes MinIO's webhooks in this variable, because anybody can read a command line."""
 
 
 def read_variable(environment: Mapping[str, str], name: str) -> str:
@@ -32,5 +37,13 @@ def settings_in(environment: Mapping[str, str]) -> dict[str, object]:
         "provision.access_key": read_variable(environment, "ATOLL_ACCESS_KEY"),
         "provision.secret_key": read_variable(environment, "ATOLL_SECRET_KEY"),
         "provision.buckets": re.findall(r"[^,;\s]+", read_variable(environment, "ATOLL_BUCKETS")),
+        "s3.minio_webhook_targets": _json_in(environment, WEBHOOKS),
     }
     return {name: value for name, value in settings.items() if value}
+
+
+def _json_in(environment: Mapping[str, str], name: str) -> object:
+    try:
+        return json.loads(environment.get(name) or "null")
+    except ValueError as error:
+        raise OperatorError(f"{name} is not valid JSON: {error}") from error

@@ -6,6 +6,7 @@ warning. Functions raise OperatorError.
 
 from __future__ import annotations
 
+import json
 import os
 from collections.abc import Callable, Mapping
 from pathlib import Path
@@ -14,7 +15,8 @@ from typing import Final
 import click
 
 from atoll.errors import OperatorError
-from atoll.up.environment import read_variable
+from atoll.up.environment import WEBHOOKS, read_variable
+from storage.minio.webhooks import read_webhooks
 
 FOLDER_VARIABLES: Final = ("MINIO_VOLUMES", "MINIO_DATA_DIR")
 BITNAMI_CERTS: Final = Path("/certs")
@@ -41,6 +43,7 @@ _OBEYED: Final = _COMPATIBLE | {
     for name in (
         *FOLDER_VARIABLES,
         *("MINIO_API_CORS_ALLOW_ORIGIN", "MINIO_BROWSER", "MINIO_SCHEME", "MINIO_CERTS_DIR"),
+        "MINIO_PROMETHEUS_AUTH_TYPE",
     )
     for end in ("", "_FILE")
 }
@@ -97,12 +100,15 @@ def translate(original: Mapping[str, str]) -> dict[str, str]:
         if (value := variable(original, name)) and is_unsafe(value):
             shown = f"{name}={value}" if value.isalnum() else name  # a URL may have a password
             raise OperatorError(f"{shown} is not supported; unset it, and {remedy}")
-    for name in sorted(original.keys() - _OBEYED):
+    webhooks, explained = read_webhooks(original, warn)
+    for name in sorted(original.keys() - _OBEYED - explained):
         if name.startswith("MINIO_KMS_SECRET_KEY"):
             warn(f"{name} has no effect in Atoll, which keeps its master key in the data folder")
         elif name.startswith("MINIO_"):
             warn(f"{name} has no effect in Atoll")
     environment = {name: value for name, value in original.items() if not name.startswith("MINIO_")}
+    if webhooks:
+        environment[WEBHOOKS] = json.dumps(webhooks)
     for own, aliases in _ALIASES.items():
         values = (variable(original, name) for name in (own, *aliases))
         environment[own] = next(filter(None, values), "")
@@ -131,6 +137,11 @@ def read_settings(environment: Mapping[str, str], console_address: str) -> dict[
     if origins := variable(environment, "MINIO_API_CORS_ALLOW_ORIGIN"):
         # An empty list would select the default, which allows every origin.
         settings["s3.cors_origins"] = origins.replace(",", " ").split() or [origins]
+    if auth_type := variable(environment, "MINIO_PROMETHEUS_AUTH_TYPE").lower():
+        if auth_type not in ("jwt", "public"):
+            message = f"MINIO_PROMETHEUS_AUTH_TYPE must be jwt or public, not {auth_type!r}"
+            raise OperatorError(message)
+        settings["s3.minio_metrics_public"] = auth_type == "public"
     return settings
 
 

@@ -14,6 +14,7 @@ from atoll.config import setting
 _REGION = re.compile(r"[a-z0-9-]{0,63}")
 _DOMAIN = re.compile(r"[a-z0-9.-]{1,253}")
 _ORIGIN = re.compile(r"[\w.:/*\[\]+-]+", re.ASCII)
+_WEBHOOK_ARN = re.compile(r"arn:minio:sqs:[^:]*:([^:]+):webhook")
 _DEFAULT_DOMAINS = ("s3.localhost", "localhost")
 
 
@@ -64,6 +65,44 @@ def check_remotes(targets: Mapping[str, str]) -> str | None:
     return None
 
 
+def webhook_name(arn: str) -> str:
+    """Return the name in MinIO's ARN of a webhook, whatever its region; empty for other ARNs."""
+    match = _WEBHOOK_ARN.fullmatch(arn)
+    return match[1] if match else ""
+
+
+def check_endpoint(url: str) -> str | None:
+    """Return what is wrong with a webhook's URL, or None."""
+    try:
+        parts = urlsplit(url)
+        is_valid = parts.scheme in ("http", "https") and parts.hostname and parts.port != 0
+    except ValueError:
+        is_valid = False
+    return None if is_valid else "must be an http or https URL"
+
+
+def check_auth_token(token: str) -> str | None:
+    """Return what is wrong with a webhook's token, or None."""
+    return None if token.isascii() and token.isprintable() else "must be printable ASCII"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MinioWebhook:
+    """A webhook that receives events as from MinIO."""
+
+    endpoint: str = setting("", "The URL that events are posted to.", check=check_endpoint)
+    auth_token: str = setting(
+        "",
+        "The value of the Authorization header. A single word is sent as a bearer token.",
+        check=check_auth_token,
+    )
+
+    def __post_init__(self) -> None:
+        """Refuse a table without an endpoint."""
+        if not self.endpoint:
+            raise ValueError("a webhook needs an endpoint")
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class S3Settings:
     """The S3 API: names, signatures and limits."""
@@ -89,6 +128,9 @@ class S3Settings:
         "without CORS rules allow any origin by default, keys lose leading slashes, chunks may be "
         "small, creating a bucket twice is an error, and `localhost` is not among the default "
         "`domains`.",
+    )
+    minio_metrics_public: bool = setting(
+        False, "Whether anybody may scrape `/minio/v2/metrics/` without a token."
     )
     cors_origins: tuple[str, ...] = setting(
         (),
@@ -149,6 +191,11 @@ class S3Settings:
         "amqps://host/vhost?exchange=name&routing_key=key).",
         check=check_targets,
     )
+    minio_webhook_targets: Mapping[str, MinioWebhook] = setting(
+        {},
+        "Webhooks that receive events in MinIO's format, as `[s3.minio_webhook_targets.NAME]`. "
+        "The ARN of each is `arn:minio:sqs::NAME:webhook`.",
+    )
     notification_interval_s: float = setting(
         0.5, "How often the keeper looks for new events.", low=0.01, high=3600
     )
@@ -195,6 +242,11 @@ class S3Settings:
         if self.region_aliases is None:
             object.__setattr__(self, "region_aliases", not self.region)
         object.__setattr__(self, "region", self.region or DEFAULT_REGION)
+
+    def is_minio_webhook(self, arn: str) -> bool:
+        """Return whether an ARN names one of `minio_webhook_targets`, and no other target."""
+        is_known = webhook_name(arn) in self.minio_webhook_targets
+        return is_known and arn not in self.notification_targets
 
     def stored_key(self, key: str) -> str:
         """Return the name of the object that a client's key refers to."""

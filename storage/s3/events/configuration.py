@@ -14,6 +14,7 @@ from urllib.parse import unquote_plus
 from atoll.aws.xml import Content, Element, document
 from storage.s3.documents import allow_only, only, parse_document, texts
 from storage.s3.errors import S3Error
+from storage.s3.settings import webhook_name
 
 NOTIFICATION = "notification"
 ROOT = "NotificationConfiguration"
@@ -48,6 +49,14 @@ EVENT_KINDS = frozenset(
 
 _WILDCARDS = frozenset(f"{kind.partition(':')[0]}:*" for kind in EVENT_KINDS)
 _SINGLE = frozenset(("ReducedRedundancyLostObject", "LifecycleTransition", "IntelligentTiering"))
+_MINIO_READS = frozenset(f"ObjectAccessed:{name}" for name in ("*", "Get", "Head"))
+"""They never occur here, but `mc event add` asks for them by default."""
+IsMinio = Callable[[str], bool]
+"""Returns whether an ARN names a webhook of MinIO's, whose rules may overlap and name reads."""
+
+
+def _never(_arn: str) -> bool:
+    return False
 
 
 class Rule(NamedTuple):
@@ -76,13 +85,18 @@ class Rule(NamedTuple):
         )
 
 
-def parse_notification(data: bytes) -> tuple[Rule, ...]:
+def parse_notification(data: bytes, is_minio: IsMinio = _never) -> tuple[Rule, ...]:
     """Return the rules in a document. There may be none.
 
     Raises:
         S3Error: MalformedXML or InvalidArgument.
     """
-    return _rules(parse_document(data, ROOT))
+    return _rules(parse_document(data, ROOT), is_minio)
+
+
+def parse_stored(data: bytes) -> tuple[Rule, ...]:
+    """Return the rules of an accepted document, whose targets may have been removed since."""
+    return parse_notification(data, lambda arn: bool(webhook_name(arn)))
 
 
 def check_targets(rules: Collection[Rule], known: Collection[str]) -> None:
@@ -101,7 +115,7 @@ def check_targets(rules: Collection[Rule], known: Collection[str]) -> None:
         )
 
 
-def with_ids(data: bytes, draw: Callable[[], str]) -> bytes:
+def with_ids(data: bytes, draw: Callable[[], str], is_minio: IsMinio = _never) -> bytes:
     """Return a valid document in which every rule has an id.
 
     Args:
@@ -112,7 +126,7 @@ def with_ids(data: bytes, draw: Callable[[], str]) -> bytes:
         S3Error: the errors of `parse_notification`.
     """
     root = parse_document(data, ROOT)
-    _rules(root)
+    _rules(root, is_minio)
     for rule in root:
         if rule.name in _ARN_ELEMENTS and not rule.value("Id"):
             rule.children = [child for child in rule if child.name != "Id"]
@@ -128,17 +142,18 @@ def _content(element: Element) -> Content:
     return [(child.name, _content(child)) for child in element]
 
 
-def _rules(root: Element) -> tuple[Rule, ...]:
+def _rules(root: Element, is_minio: IsMinio) -> tuple[Rule, ...]:
     allow_only(root, *_ARN_ELEMENTS, "EventBridgeConfiguration")
     if root.find("EventBridgeConfiguration") is not None:
         raise S3Error("NotImplemented", "There is no EventBridge here.")
     if len(root.children) > RULES_MAX:
         raise S3Error("InvalidArgument", f"A bucket may have {RULES_MAX} configurations.")
-    rules = tuple(map(_rule, root))
+    rules = tuple(_rule(element, is_minio) for element in root)
     ids = [rule.id for rule in rules if rule.id]
     if len(set(ids)) != len(ids):
         raise S3Error("InvalidArgument", "Same ID used for multiple configurations.")
-    if any(_is_ambiguous(one, other) for one, other in combinations(rules, 2)):
+    exclusive = (rule for rule in rules if not is_minio(rule.arn))
+    if any(_is_ambiguous(one, other) for one, other in combinations(exclusive, 2)):
         message = (
             "Configuration is ambiguously defined. Cannot have overlapping suffixes in two rules "
             "if the prefixes are overlapping for the same event type."
@@ -147,15 +162,18 @@ def _rules(root: Element) -> tuple[Rule, ...]:
     return rules
 
 
-def _rule(element: Element) -> Rule:
+def _rule(element: Element, is_minio: IsMinio) -> Rule:
     arn_element = _ARN_ELEMENTS[element.name]
     allow_only(element, "Id", arn_element, "Event", "Filter")
     arn, kinds = only(element, arn_element), texts(element, "Event")
     if not arn or not kinds:
         raise S3Error("MalformedXML")
+    known = EVENT_KINDS | _WILDCARDS | _SINGLE
+    if is_minio(arn.strip()):
+        known |= _MINIO_READS
     for kind in kinds:
         name = kind.removeprefix("s3:")
-        if name == kind or name not in EVENT_KINDS | _WILDCARDS | _SINGLE:
+        if name == kind or name not in known:
             message = f"The event '{kind}' is not supported for notifications"
             raise S3Error("InvalidArgument", message, ArgumentName="Event", ArgumentValue=kind)
     bare = tuple(kind.removeprefix("s3:") for kind in kinds)

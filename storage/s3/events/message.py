@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
+from typing import Any
 from urllib.parse import quote_plus
 
 from storage.model.dates import iso
@@ -27,6 +28,24 @@ def event_message(event: Event, rule_id: str, region: str, holders: Mapping[int,
             Numbers have no gaps. So if a consumer gets all events of a bucket, a missing number
             means a missed event.
     """
+    return _encode({"Records": [_record(event, rule_id, region, holders)]})
+
+
+def minio_message(event: Event, region: str, holders: Mapping[int, int]) -> bytes:
+    """Return an event as MinIO posts it to a webhook; see `event_message`."""
+    name = f"s3:{event.kind}"
+    record = _record(event, "Config", region, holders)
+    record |= {"eventSource": "minio:s3", "eventName": name, "source": {"host": event.source}}
+    record["s3"]["object"]["key"] = quote_plus(event.name)
+    path = f"{event.container}/{event.name}"
+    return _encode({"EventName": name, "Key": path, "Records": [record]})
+
+
+def _encode(message: object) -> bytes:
+    return json.dumps(message, separators=(",", ":")).encode()
+
+
+def _record(event: Event, rule_id: str, region: str, holders: Mapping[int, int]) -> dict[str, Any]:
     described: dict[str, object] = {
         "key": quote_plus(event.name, safe="/"),
         "sequencer": event.id.hex().upper(),
@@ -35,7 +54,7 @@ def event_message(event: Event, rule_id: str, region: str, holders: Mapping[int,
         described |= {"size": event.size_bytes, "eTag": event.etag}
     if event.version:
         described["versionId"] = event.version
-    record = {
+    return {
         "eventVersion": EVENT_VERSION,
         "eventSource": "aws:s3",
         "awsRegion": region,
@@ -59,4 +78,3 @@ def event_message(event: Event, rule_id: str, region: str, holders: Mapping[int,
             "numbers": {str(device): number for device, number in sorted(holders.items())},
         },
     }
-    return json.dumps({"Records": [record]}, separators=(",", ":")).encode()

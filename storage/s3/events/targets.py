@@ -42,14 +42,18 @@ class Webhook:
         world: provides the network.
         url: http or https; a user and password in it are sent as basic authentication.
         timeout_s: limit for one event.
+        token: replaces that authentication. A single word is a bearer token, as at MinIO.
     """
 
-    def __init__(self, world: World, url: str, timeout_s: float) -> None:
+    def __init__(self, world: World, url: str, timeout_s: float, token: str = "") -> None:
         parts = urlsplit(url)
         self._client = HttpClient(world, url, timeout_s, proxies=world.proxies)
         self._path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
         self._headers = [("Content-Type", "application/json"), ("User-Agent", "Atoll")]
-        if parts.username is not None:
+        if words := token.split():
+            scheme = ["Bearer"] if len(words) == 1 else []
+            self._headers.append(("Authorization", " ".join(scheme + words)))
+        elif parts.username is not None:
             pair = f"{unquote(parts.username)}:{unquote(parts.password or '')}"
             token = b64encode(pair.encode()).decode("ascii")
             self._headers.append(("Authorization", f"Basic {token}"))

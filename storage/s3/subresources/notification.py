@@ -54,14 +54,18 @@ class Notifications:
             S3Error: InvalidArgument: the document is not valid, or a target refuses the test event,
                 unless the request disables test events.
         """
+        is_minio = self._settings.is_minio_webhook
         data = with_ids(
             await read_body(request, self._settings.document_bytes_max),
             lambda: str(UUID(bytes=self._world.random.randbytes(ID_BYTES))),
+            is_minio,
         )
-        rules = parse_notification(data)
-        check_targets(rules, self._settings.notification_targets)
-        if rules and request.headers.get(SKIP_HEADER, b"").lower() != b"true":
-            arns = (rule.arn for rule in rules)
+        rules = parse_notification(data, is_minio)
+        # MinIO sends no test event, so a webhook that was written for it may reject one.
+        others = [rule for rule in rules if not is_minio(rule.arn)]
+        check_targets(others, self._settings.notification_targets)
+        if others and request.headers.get(SKIP_HEADER, b"").lower() != b"true":
+            arns = (rule.arn for rule in others)
             await try_targets(request, arns, self._world, self._settings)
         if rules:
             await self._configurations.put(request.existing, NOTIFICATION, data)

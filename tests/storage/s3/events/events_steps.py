@@ -81,7 +81,7 @@ class Hook:
 
 @asynccontextmanager
 async def keeper(
-    s3: S3, counts: Counter[str] | None = None, **limits: float
+    s3: S3, counts: Counter[str] | None = None, settings: S3Settings = SETTINGS, **limits: float
 ) -> AsyncIterator[None]:
     """Run a delivery; nothing is left of it afterwards but what the devices hold."""
     world, memory = s3.memory.world, s3.memory
@@ -93,7 +93,7 @@ async def keeper(
     delivery = Delivery(
         world,
         {number: device.replica for number, device in memory.devices.items()},
-        (Notifier(world, memory.store, SETTINGS).route,),
+        (Notifier(world, memory.store, settings).route,),
         count,
         age_s_max=limits.get("age_s_max", 3600.0),
         backlog_max=int(limits.get("backlog_max", 100)),
