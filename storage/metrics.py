@@ -10,6 +10,13 @@ REQUESTS = Metric(
     "Requests handled by the S3 and Swift APIs.",
     ("method", "status"),
 )
+S3_REQUESTS = Metric(
+    "atoll_s3_requests_total",
+    "counter",
+    "Requests handled by the S3 API. The operation is as in `atoll_request_seconds`, and the "
+    "status is a class such as `4xx`.",
+    ("operation", "status"),
+)
 REQUESTS_SHED = Metric(
     "atoll_requests_shed_total", "counter", "Requests refused with 503 because of overload."
 )
@@ -323,6 +330,7 @@ METRICS = (
     TRASH_BYTES,
     TRASH_RESTORES,
     REQUESTS,
+    S3_REQUESTS,
     REQUESTS_SHED,
     NATIVE_READS,
     REQUEST_SECONDS,

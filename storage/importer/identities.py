@@ -114,7 +114,7 @@ async def import_identities(
     for name, key in export.keys.items():
         limits = await directories.limits(name) if f"key {name}" in job.identities else None
         if limits is not None and _rights(limits) != _rights(key):
-            new_limits = KeyLimits(key.policy, key.expires_s)
+            new_limits = limits._replace(policy=key.policy, expires_s=key.expires_s)
             await directories.add_key(name, job.account, new_limits, overwrite=True)
             await audit(job.account, [(_UPDATE_KEY, f"AccessKeyId={name}&Policy&Expiration")])
             report(f"access key {name} has a new policy or expiry")

@@ -1,4 +1,4 @@
-"""The paths below /minio/: health checks and the admin API. The rest is a bucket of that name."""
+"""The paths below /minio/: health checks, metrics and the admin API. The rest is a bucket."""
 
 from __future__ import annotations
 
@@ -16,7 +16,10 @@ PREFIX: Final = b"/minio/"
 HEALTH_PATHS: Final = frozenset(
     b"/minio/health/" + name for name in (b"live", b"ready", b"cluster", b"cluster/read")
 )
-_ADMIN_PREFIXES: Final = (b"/minio/admin/v3/", b"/minio/admin/v4/")
+_ADMIN_PREFIXES: Final = (
+    *(b"/minio/admin/v3/", b"/minio/admin/v4/"),
+    *(b"/minio/v2/metrics/", b"/minio/prometheus/metrics", b"/minio/metrics/v3"),
+)
 
 
 class MinioApp:

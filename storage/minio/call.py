@@ -6,7 +6,7 @@ import json
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from typing import Any, Final, TypeVar
+from typing import Any, TypeVar
 
 from atoll.failures import InvalidError
 from atoll.json_input import parse_json
@@ -14,13 +14,24 @@ from storage.minio.errors import invalid, no_such
 from storage.s3.iam.call import Call
 from storage.s3.iam.model import Group, User
 from storage.s3.iam.operations import OPERATIONS
+from storage.s3.iam.own_keys import MINIO_SUFFIX
 from storage.s3.iam.parameters import Parameters
 from storage.s3.iam.store import KeyLimits
 from storage.s3.parameters import Parameters as Query
 from storage.s3.policy import decode_json
 
 T = TypeVar("T")
-_SUFFIX: Final = "@minio"
+
+
+def read_object(body: bytes) -> dict[str, Any]:
+    """Return the JSON object in a body; raises AdminError."""
+    try:
+        document = parse_json(decode_json(body))
+    except (InvalidError, UnicodeDecodeError) as error:
+        raise invalid(str(error)) from error
+    if not isinstance(document, dict):
+        raise invalid("The body must be a JSON object.")
+    return document
 
 
 @dataclass
@@ -33,6 +44,7 @@ class AdminCall:
         new_key: a random access key and secret, which stay the same if a change is repeated.
         key_views: the parts of the result that still need the limits of an access key.
         claimed: the access keys that the request adds.
+        edited: the access keys whose limits it changes, each with a function that does so.
         operations: the IAM operations so far, for the audit trail.
     """
 
@@ -43,6 +55,7 @@ class AdminCall:
     new_key: tuple[str, str]
     key_views: dict[str, dict[str, object]] = field(default_factory=dict)
     claimed: dict[str, KeyLimits] = field(default_factory=dict)
+    edited: dict[str, Callable[[KeyLimits], KeyLimits]] = field(default_factory=dict)
     operations: list[Parameters] = field(default_factory=list)
 
     def require(self, action: str, **parameters: str) -> Call:
@@ -59,13 +72,7 @@ class AdminCall:
     @cached_property
     def document(self) -> dict[str, Any]:
         """The body's JSON object."""
-        try:
-            document = parse_json(decode_json(self.body))
-        except (InvalidError, UnicodeDecodeError) as error:
-            raise invalid(str(error)) from error
-        if not isinstance(document, dict):
-            raise invalid("The body must be a JSON object.")
-        return document
+        return read_object(self.body)
 
     def value(self, name: str, default: T) -> T:
         """Return a field of the body, which must have the type of its default."""
@@ -85,11 +92,11 @@ class AdminCall:
 
     def iam_name(self, name: str) -> str:
         """Return a user's name in IAM, where `users.toml` has usually taken "admin"."""
-        return name + _SUFFIX if name.lower() in self.iam.fixed else name
+        return name + MINIO_SUFFIX if name.lower() in self.iam.fixed else name
 
     def minio_name(self, user: User) -> str:
         """Return the inverse of `iam_name`."""
-        name = user.name.removesuffix(_SUFFIX)
+        name = user.name.removesuffix(MINIO_SUFFIX)
         return name if name.lower() in self.iam.fixed else user.name
 
     def user(self, name: str) -> User:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Set
+from collections.abc import Callable, Mapping, Set
 from typing import Any, Final
 
 import trio
 
+from atoll.metrics.hot import Labels
 from storage.fleet.status import UP, fleet_status
 from storage.model.errors import UnavailableError
 from storage.model.policies import Policy
@@ -21,15 +22,27 @@ STATUS_AGE_S_MAX: Final = 1.0
 
 
 class ClusterView:
-    """The status of all nodes, as one of them sees it."""
+    """The status of all nodes, as one of them sees it.
 
-    def __init__(self, node: Node, ask: Ask) -> None:
+    Attributes:
+        s3_requests: returns this node's values of `storage.metrics.S3_REQUESTS`.
+    """
+
+    def __init__(
+        self, node: Node, ask: Ask, s3_requests: Callable[[], Mapping[Labels, float]]
+    ) -> None:
+        self.s3_requests = s3_requests
         self._node = node
         self._ask = ask
         self._lock = trio.Lock()
         self._status: dict[str, Any] = {}
         self._quorums: dict[tuple[bool, bool], bool] = {}
         self._expires_at = -math.inf
+
+    @property
+    def address(self) -> str:
+        """This node's address in the status; empty if it is the only node."""
+        return self._node.identity.address
 
     async def status(self) -> Mapping[str, Any]:
         """Return a recent `fleet_status`; raises UnavailableError."""

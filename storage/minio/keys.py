@@ -1,27 +1,24 @@
-"""`mc admin user svcacct`: MinIO's service accounts are further access keys of a user."""
+"""`mc admin accesskey` and `user svcacct`: a service account is a further access key of a user."""
 
 from __future__ import annotations
 
-import json
-from datetime import datetime
-from typing import Any, Final
+from contextlib import suppress
+from typing import Final
 
 from storage.minio.call import AdminCall
-from storage.minio.errors import invalid, no_such
-from storage.minio.policies import built_in
+from storage.minio.errors import AdminError, invalid, no_such
+from storage.minio.key_limits import read_changes
 from storage.s3.iam.call import date
-from storage.s3.iam.documents import read_document
 from storage.s3.iam.errors import exceeded, exists
-from storage.s3.iam.limits import MANAGED_POLICY_SIZE_MAX
+from storage.s3.iam.limits import MINIO_KEYS_MAX
 from storage.s3.iam.model import Key, User
 from storage.s3.iam.names import KEY_ID_FORM
-from storage.s3.iam.parameters import Parameters
 from storage.s3.iam.store import KeyLimits
 from storage.s3.iam.users import set_keys
-from storage.s3.policy.minio_dialect import translate_policy
 from storage.s3.provision_settings import SECRET_RULE, is_valid_secret
 
-KEYS_MAX: Final = 100
+_STATUSES: Final = {"on": "Active", "enabled": "Active", "off": "Inactive", "disabled": "Inactive"}
+_LIST_TYPES: Final = ("all", "svcacc-only", "sts-only", "users-only")
 
 
 def put_key(call: AdminCall, owner: str, key_id: str, secret: str, limits: KeyLimits) -> None:
@@ -36,24 +33,43 @@ def put_key(call: AdminCall, owner: str, key_id: str, secret: str, limits: KeyLi
         call.require("UpdateAccessKey", UserName=owner, AccessKeyId=key_id)
     elif any(key.id == key_id for _, key in call.iam.directory.held_keys()):
         raise exists("access key", key_id)
-    elif len(others) >= KEYS_MAX:
-        raise exceeded("AccessKeysPerUser", KEYS_MAX)
+    elif len(others) >= MINIO_KEYS_MAX:
+        raise exceeded("AccessKeysPerUser", MINIO_KEYS_MAX)
     else:
         call.claimed[key_id] = limits
     sealed = call.iam.sealer.seal(secret.encode(), key_id.encode())
-    set_keys(call.iam, user, (*others, Key(key_id, sealed, call.iam.now_s)))
+    is_active = all(key.is_active for key in user.keys if key.id == key_id)
+    set_keys(call.iam, user, (*others, Key(key_id, sealed, call.iam.now_s, is_active)))
 
 
 def add(call: AdminCall) -> object:
     """Create a service account."""
     key_id = call.value("accessKey", "") or call.new_key[0]
     secret = call.value("secretKey", "") or call.new_key[1]
-    limits = _limits(call)
+    limits = read_changes(call, "policy", "expiration", "name", "description").apply(KeyLimits())
     put_key(call, _parent(call, call.value("targetUser", "")).name, key_id, secret, limits)
     if key_id not in call.claimed:
         raise exists("access key", key_id)
     expiration = date(limits.expires_s)
     return {"credentials": {"accessKey": key_id, "secretKey": secret, "expiration": expiration}}
+
+
+def edit(call: AdminCall) -> None:
+    """Change the fields of a service account that the request has, and keep the others."""
+    user, key = _requested(call)
+    names = {"UserName": user.name, "AccessKeyId": key.id}
+    call.require("UpdateAccessKey", **names)
+    changes = read_changes(call, "newPolicy", "newExpiration", "newName", "newDescription")
+    if changes.affects_rights:  # lifting a key's limits is as good as creating an unlimited key
+        call.require("CreateAccessKey", **names)
+    if not changes.is_empty:
+        call.edited[key.id] = changes.apply
+    if secret := call.value("newSecretKey", ""):
+        put_key(call, user.name, key.id, secret, KeyLimits())
+    if status := call.value("newStatus", ""):
+        if status not in _STATUSES:
+            raise invalid('The status must be "on" or "off".')
+        call.run("UpdateAccessKey", **names, Status=_STATUSES[status])
 
 
 def remove(call: AdminCall) -> None:
@@ -64,34 +80,62 @@ def remove(call: AdminCall) -> None:
 
 def show(call: AdminCall) -> object:
     """Return a service account."""
-    return _view(call, *_requested(call))
+    view = _view(call, *_requested(call))
+    view |= {"userType": "Service Account", "userProvider": "builtin"}
+    return view
 
 
 def list_all(call: AdminCall) -> object:
     """Return a user's service accounts."""
-    user = _parent(call, call.query.text("user"))
-    keys = [key for key in user.keys if key.id != call.minio_name(user)]
-    return {"accounts": [_view(call, user, key) for key in keys]}
+    return {"accounts": _views(call, _parent(call, call.query.text("user")))}
+
+
+def list_by_user(call: AdminCall) -> object:
+    """Return the service accounts of several users. Sessions are not stored, so none is listed."""
+    list_type = call.query.text("listType")
+    if list_type not in _LIST_TYPES:
+        raise invalid(f"The listType must be one of {', '.join(_LIST_TYPES)}.")
+    users = _listed_users(call)
+    if list_type == "users-only":
+        return {_parent_name(call, user): {} for user in users}
+    if list_type == "sts-only":
+        return {}
+    return {
+        _parent_name(call, user): {"serviceAccounts": views}
+        for user in users
+        if (views := _views(call, user)) or list_type == "all"
+    }
+
+
+def _listed_users(call: AdminCall) -> list[User]:
+    if call.query.text("all") == "true":
+        call.require("ListUsers")
+        everybody = (*call.iam.fixed.values(), *call.iam.directory.users.values())
+        return [call.require("ListAccessKeys", UserName=user.name).any_user() for user in everybody]
+    users = []
+    for name in [value for field, value in call.query.pairs if field == "users"] or [""]:
+        with suppress(AdminError):  # MinIO omits unknown users
+            users.append(_parent(call, name))
+    return users
+
+
+def _views(call: AdminCall, user: User) -> list[dict[str, object]]:
+    return [_view(call, user, key) for key in user.keys if key.id != call.minio_name(user)]
 
 
 def _view(call: AdminCall, user: User, key: Key) -> dict[str, object]:
     view: dict[str, object] = {
         "accessKey": key.id,
-        "parentUser": next(iter(call.iam.fixed_keys.get(user.name.lower(), ())), None)
-        or call.minio_name(user),
+        "parentUser": _parent_name(call, user),
         "accountStatus": "on" if key.is_active else "off",
     }
     call.key_views[key.id] = view
     return view
 
 
-def limits_view(limits: KeyLimits) -> dict[str, object]:
-    """Return the fields of a service account that are not in the directory."""
-    return {
-        "impliedPolicy": not limits.policy,
-        "policy": limits.policy or json.dumps({"Version": "2012-10-17", "Statement": []}),
-        "expiration": date(limits.expires_s),
-    }
+def _parent_name(call: AdminCall, user: User) -> str:
+    """Return the name by which `_parent` finds a user."""
+    return next(iter(call.iam.fixed_keys.get(user.name.lower(), ())), "") or call.minio_name(user)
 
 
 def _parent(call: AdminCall, name: str) -> User:
@@ -107,17 +151,3 @@ def _requested(call: AdminCall) -> tuple[User, Key]:
         if key.id == key_id and call.iam_name(key_id).lower() != name:
             return call.require("ListAccessKeys", UserName=name).any_user(), key
     raise no_such("service account", key_id)
-
-
-def _limits(call: AdminCall) -> KeyLimits:
-    expiration, document = call.value("expiration", ""), call.value("policy", dict[str, Any]())
-    try:
-        expires_s = max(0, int(datetime.fromisoformat(expiration).timestamp())) if expiration else 0
-    except ValueError:
-        raise invalid("The expiration must be a time such as 2030-01-31T00:00:00Z.") from None
-    if 0 < expires_s <= call.iam.now_s:
-        raise invalid("The expiration must be in the future.")
-    if not document:  # without a policy, a key could get a session that outlives it
-        return KeyLimits(built_in("readwrite") if expires_s else "", expires_s)
-    parameters = Parameters([("Policy", translate_policy(document))])
-    return KeyLimits(read_document(parameters, "Policy", MANAGED_POLICY_SIZE_MAX), expires_s)

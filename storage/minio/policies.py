@@ -15,7 +15,7 @@ from storage.s3.policy.minio_dialect import translate_policy
 
 _BUILT_IN: Final = {
     "consoleAdmin": ["admin:*", "s3:*"],
-    "diagnostics": ["admin:ServerInfo"],
+    "diagnostics": ["admin:Prometheus", "admin:ServerInfo"],
     "readonly": ["s3:GetBucketLocation", "s3:GetObject"],
     "readwrite": ["s3:*"],
     "writeonly": ["s3:PutObject"],

@@ -16,6 +16,7 @@ class Route(NamedTuple):
     handler: Callable[[AdminCall], object]
     decrypts: bool = False
     encrypts: bool = False
+    empty_status: int = 200
 
 
 _ROUTES: Final = {
@@ -28,8 +29,11 @@ _ROUTES: Final = {
     "GET group": Route(users.show_group),
     "GET groups": Route(users.list_groups),
     "PUT add-service-account": Route(keys.add, decrypts=True, encrypts=True),
-    "DELETE delete-service-account": Route(keys.remove),
+    "DELETE delete-service-account": Route(keys.remove, empty_status=204),
     "GET info-service-account": Route(keys.show, encrypts=True),
+    "GET info-access-key": Route(keys.show, encrypts=True),
+    "POST update-service-account": Route(keys.edit, decrypts=True, empty_status=204),
+    "GET list-access-keys-bulk": Route(keys.list_by_user, encrypts=True),
     "GET list-service-accounts": Route(keys.list_all, encrypts=True),
     "PUT add-canned-policy": Route(policies.create),
     "DELETE remove-canned-policy": Route(policies.remove),
@@ -42,14 +46,12 @@ _ROUTES: Final = {
 }
 
 _COMMANDS: Final = (
-    (("service-account", "access-key"), "aws iam list-access-keys, or update-access-key"),
     (("group",), "aws iam detach-group-policy"),
     (("import", "export", "job"), "atoll import"),
     (("idp",), "atoll up --set oidc.providers=..."),
     (("config",), "atoll up --set SECTION.SETTING=VALUE"),
     (("kms",), "atoll up --set s3.kms_key_file=FILE"),
     (("remote", "replication"), "atoll up --set s3.replication_targets=..."),
-    (("quota",), "swift post BUCKET --meta quota-bytes:SIZE"),
     (("health", "obd"), "atoll health"),
     (("heal",), "atoll fsck"),
     (("trace", "log"), "atoll logs"),

@@ -40,6 +40,7 @@ from storage.auth.users_file import User
 from storage.data_folder import StorageFolder
 from storage.duties.failures import EXPECTED
 from storage.importer.fall_through import FallThrough
+from storage.metrics import S3_REQUESTS
 from storage.minio.app import MinioApp
 from storage.minio.cluster import ClusterView
 from storage.model.path import PathHasher
@@ -245,7 +246,7 @@ def _open(
         ids=ids,
     )
     first = next(iter(users.values()), None)
-    cluster = ClusterView(node, ask_supervisor(world, DataFolder(context.data)))
+    cluster = _cluster_view(context, node)
     front = Front(
         swift,
         s3,
@@ -262,6 +263,12 @@ def _open(
         site=Primary(site, sources),
     )
     return _with_aliases(front, swift_settings, world), s3, first, Tenants(s3, tokens)
+
+
+def _cluster_view(context: RoleContext, node: Node) -> ClusterView:
+    folder = DataFolder(context.data)
+    s3_requests = partial(read_metric, folder.metrics, S3_REQUESTS)
+    return ClusterView(node, ask_supervisor(context.world, folder), s3_requests)
 
 
 def _local_view(context: RoleContext, node: Node) -> LocalView:

@@ -54,6 +54,7 @@ from storage.metrics import (
     REQUEST_SECONDS,
     REQUESTS,
     REQUESTS_SHED,
+    S3_REQUESTS,
     SENT_BYTES,
 )
 from storage.model.container import ContainerRecord
@@ -260,6 +261,7 @@ class _Observer:
         self._served = served
         self._clock = node.clock
         self._requests = context.metrics.counter(REQUESTS)
+        self._s3_requests = context.metrics.counter(S3_REQUESTS)
         self._hedges = context.metrics.counter(HEDGED_READS)
         self._shed = context.metrics.counter(REQUESTS_SHED)
         self._seconds = context.metrics.histogram(REQUEST_SECONDS)
@@ -268,6 +270,7 @@ class _Observer:
         self._is_counting = context.config[MetricsSettings].enabled
         self._is_logging = context.config[LogSettings].access
         self._answered: dict[tuple[str, int], int] = {}
+        self._s3_answered: dict[tuple[str, int], int] = {}
         self._received_bytes = 0
         self._sent_bytes = 0
         self._admission = admission
@@ -282,6 +285,8 @@ class _Observer:
         if self._is_counting:
             for (method, status), count in self._answered.items():
                 self._requests[method, str(status)] = count
+            for (operation, hundreds), count in self._s3_answered.items():
+                self._s3_requests[operation, f"{hundreds}xx"] = count
             self._hedges[()] = self._node.latencies.hedged_reads
             self._shed[()] = self._admission.shed_count
             self._received[()] = self._received_bytes
@@ -307,11 +312,16 @@ class _Observer:
         for status, count in zip(STATUSES, tally.statuses, strict=True):
             if count:
                 self._answered[method, status] = self._answered.get((method, status), 0) + count
+                self._count_s3(operation, status, count)
         self._sent_bytes += sent
         self._traffic.merge(tally.histogram, sent, operation, bucket.name)
         if self._is_counting:
             self._seconds.merge(tally.histogram, tally.duration_s, method, operation)
         self._served.count(bucket.account, 0, sent, sum(tally.statuses))
+
+    def _count_s3(self, operation: str, status: int, count: int) -> None:
+        kind = operation, status // 100
+        self._s3_answered[kind] = self._s3_answered.get(kind, 0) + count
 
     def on_response(
         self, scope: Scope, status: int, sent: int, received: int, duration_s: float
@@ -330,6 +340,7 @@ class _Observer:
             operation = getattr(request, "operation", None)  # unset if no route matched
             if operation is not None and operation.name in OPERATIONS:
                 name = operation.name
+            self._count_s3(name, status, 1)
             key = request.access_key
             if status < 400 and method in _READING:
                 self._grants.offer(request, sent)

@@ -29,7 +29,7 @@ def get_account_summary(call: Call) -> Fields:
         "AttachedPoliciesPerGroupQuota": limits.ATTACHED_MAX,
         "AttachedPoliciesPerRoleQuota": limits.ATTACHED_MAX,
         "VersionsPerPolicyQuota": limits.POLICY_VERSIONS_MAX,
-        "AccessKeysPerUserQuota": limits.KEYS_MAX,
+        "AccessKeysPerUserQuota": call.keys_max,
     }
     return [("SummaryMap", [("entry", [("key", k), ("value", v)]) for k, v in counts.items()])]
 

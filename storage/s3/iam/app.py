@@ -25,14 +25,15 @@ from storage.s3.access.owner import display_name
 from storage.s3.body import UNSIGNED, read_body
 from storage.s3.errors import S3Error
 from storage.s3.iam.audit import AuditedCall
-from storage.s3.iam.authorization import caller_of_key, check_session, may_call
+from storage.s3.iam.authorization import caller_of_key, check_session, is_call_denied, may_call
 from storage.s3.iam.call import Call, Extension, ExtensionCall, Fields
 from storage.s3.iam.condition_keys import ConditionKeys
 from storage.s3.iam.errors import IamError
 from storage.s3.iam.fixed_users import FixedUsers
-from storage.s3.iam.limits import BODY_BYTES_MAX
+from storage.s3.iam.limits import BODY_BYTES_MAX, KEYS_MAX, MINIO_KEYS_MAX
 from storage.s3.iam.model import Directory
 from storage.s3.iam.operations import OPERATIONS, implied_accesses
+from storage.s3.iam.own_keys import is_self_service
 from storage.s3.iam.parameters import Parameters, read_form
 from storage.s3.iam.principals import Principals
 from storage.s3.iam.references import NAME_RELEASES, Replacement, replace_everywhere, replacements
@@ -119,6 +120,7 @@ class IamApp:
             principals.suspended,
             needs_role=not settings.minio_compatibility,
         )
+        self._is_like_minio = settings.minio_compatibility
         self._region = settings.aws_region
         self._world = world
         self._ids = RequestIds(world)
@@ -213,7 +215,9 @@ class IamApp:
         resource = OPERATIONS[action].resource(call)
         keys = self.condition_keys(scope, key, call.parameters)
         keys = keys.about(account, tags_of(call.directory, resource))
-        _authorize(key, action, resource, keys)
+        is_own = self._is_like_minio and is_self_service(key, call, resource)
+        if not is_own or is_call_denied(key, f"iam:{action}", resource, keys):
+            _authorize(key, action, resource, keys)
         fixed = self._fixed.of(key.identity.account)
         if action == "CreateAccessKey" and fixed.outranks(call.user_name(), key.identity):
             message = f"The user {call.user_name()} has a reseller role that the caller lacks."
@@ -267,6 +271,7 @@ class IamApp:
             self._world.random,
             self._principals.sealer,
             self._issuers,
+            keys_max=MINIO_KEYS_MAX if self._is_like_minio else KEYS_MAX,
         )
 
     async def _identify(self, scope: Scope, body: bytes, service: str) -> tuple[AccessKey, bool]:

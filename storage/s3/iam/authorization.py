@@ -7,7 +7,7 @@ bucket's policy.
 from __future__ import annotations
 
 from storage.auth.keys import AccessKey
-from storage.s3.access.decision import Facts, PublicBlock, caller_of, is_allowed
+from storage.s3.access.decision import Facts, PublicBlock, caller_of, is_allowed, is_denied
 from storage.s3.access.gate import rights_of
 from storage.s3.iam.condition_keys import ConditionKeys
 from storage.s3.iam.errors import IamError
@@ -48,6 +48,12 @@ def may_call(key: AccessKey, action: str, resource: str, keys: ConditionKeys) ->
     caller = caller_of_key(key)
     question = Question(caller, action, resource, keys)
     return is_allowed(_facts(key, question, caller.account, None))
+
+
+def is_call_denied(key: AccessKey, action: str, resource: str, keys: ConditionKeys) -> bool:
+    """Return whether a policy explicitly denies an operation; see `may_call`."""
+    caller = caller_of_key(key)
+    return is_denied(_facts(key, Question(caller, action, resource, keys), caller.account, None))
 
 
 def may_assume(

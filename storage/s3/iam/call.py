@@ -14,7 +14,7 @@ from atoll.world import Random
 from storage.auth.key_usage import KeyUse
 from storage.auth.keys import AccessKey
 from storage.s3.iam.errors import IamError, no_such
-from storage.s3.iam.limits import PAGE_SIZE, PAGE_SIZE_MAX
+from storage.s3.iam.limits import KEYS_MAX, PAGE_SIZE, PAGE_SIZE_MAX
 from storage.s3.iam.model import Directory, Group, Role, User
 from storage.s3.iam.names import Arn, own_arn, read_arn
 from storage.s3.iam.parameters import Parameters
@@ -57,6 +57,7 @@ class Call:
         gone_keys: ids of access keys that it deleted.
         key_uses: the keys' last uses, for the operation that shows them.
         region: the cloud's, for the same operation.
+        keys_max: how many access keys a user may have.
     """
 
     parameters: Parameters
@@ -73,6 +74,7 @@ class Call:
     gone_keys: list[str] = field(default_factory=list)
     key_uses: Mapping[str, KeyUse] = field(default_factory=dict)
     region: str = ""
+    keys_max: int = KEYS_MAX
 
     def arn(self, kind: str, path: str, name: str) -> str:
         """Return the ARN of an entity of the account."""

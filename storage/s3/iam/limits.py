@@ -14,6 +14,8 @@ ATTACHED_MAX: Final = 10
 """Managed policies of one user, group or role."""
 KEYS_MAX: Final = 2
 """Access keys of a user."""
+MINIO_KEYS_MAX: Final = 100
+"""The same in MinIO's admin API, and with `s3.minio_compatibility`."""
 GROUPS_OF_USER_MAX: Final = 10
 TAGS_MAX: Final = 50
 CLIENT_IDS_MAX: Final = 100

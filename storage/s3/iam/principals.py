@@ -140,6 +140,8 @@ class Principals:
             signer = await self.find(signer_id)
             if signer is None or tokens.fingerprint(signer.secret) != fingerprint:
                 return None
+            if not _could_begin(signer, session):
+                return None
         snapshot = await self._directories.leased(session.account)
         if parent_key(session):  # not cached: its rights do not depend on the directory
             parent = await self.other_keys.find(parent_key(session))
@@ -253,6 +255,17 @@ def session_of_key(key: AccessKey) -> Session:
     # Only identity's users have other ids. Their keys may be limited, so the session names the key.
     parent = _PARENT + key.access_key if key.id else ""
     return Session(Origin.FIXED, identity.account, identity.user, parent, "", 0, limits)
+
+
+def _could_begin(signer: AccessKey, session: Session) -> bool:
+    """Return whether a key still has the rights of a session that was begun with it.
+
+    Since then, it may have got another policy, or another user may have chosen its id and secret.
+    """
+    own = session_of_key(signer)
+    if (own.account, own.id or own.name) != (session.account, session.id or session.name):
+        return False
+    return not own.policies or (session.policies == own.policies and not session.policy_arns)
 
 
 def parent_key(session: Session) -> str:

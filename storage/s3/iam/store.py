@@ -15,7 +15,7 @@ leaves behind does no harm. For an id that the client chooses, the object comes 
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple, TypeVar
@@ -34,7 +34,7 @@ from storage.proxy.agreement.request_scope import note_key_read, request_time
 from storage.proxy.engine import Attributes, BytesBody, Engine, if_unchanged
 from storage.proxy.system_containers import ensure_container
 from storage.s3.iam.directory_format import decode, encode, features_of
-from storage.s3.iam.errors import IamError, exceeded, exists
+from storage.s3.iam.errors import IamError, exceeded, exists, no_such
 from storage.s3.iam.limits import DIRECTORY_BYTES_MAX
 from storage.s3.iam.model import Directory
 
@@ -48,13 +48,15 @@ RESERVATION_S: Final = 300
 _ACCOUNT: Final = "account"
 _POLICY: Final = "policy"
 _EXPIRES: Final = "expires"
+_NAME: Final = "name"
+_DESCRIPTION: Final = "description"
 _PAGE_SIZE: Final = 1000
 
 T = TypeVar("T")
 
 
 class KeyLimits(NamedTuple):
-    """Restricts an imported access key. It is stored with the record of the key's account.
+    """Restricts and labels an access key. It is stored with the record of the key's account.
 
     Attributes:
         policy: works like the policy of a session; empty for no restriction.
@@ -63,6 +65,8 @@ class KeyLimits(NamedTuple):
 
     policy: str = ""
     expires_s: int = 0
+    name: str = ""
+    description: str = ""
 
 
 @dataclass(slots=True, eq=False)
@@ -219,9 +223,32 @@ class DirectoryStore:
         """Return the restrictions of an access key; None if it has been removed."""
         container = await self._engine.container(SYSTEM_ACCOUNT, IAM_KEYS)
         record = None if container is None else await self._engine.object(container, key)
-        if record is None:
-            return None
-        return KeyLimits(record.system.get(_POLICY, ""), int(record.system.get(_EXPIRES, 0)))
+        return None if record is None else _key_limits(record.system)
+
+    async def change_limits(
+        self, key: str, account: str, edit: Callable[[KeyLimits], Awaitable[KeyLimits]]
+    ) -> None:
+        """Replace a key's limits, unless its record changes while `edit` runs.
+
+        New limits apply once the directory has been written again, and its leases have run out.
+
+        Raises:
+            IamError: NoSuchEntity, ConcurrentModification.
+        """
+        await self._engine.check_writable(account)
+        container = await ensure_container(self._engine, SYSTEM_ACCOUNT, IAM_KEYS)
+        record = await self._engine.object(container, key)
+        if record is None or record.system[_ACCOUNT] != account:
+            raise no_such("access key", key)
+        attributes = _key_attributes(account, await edit(_key_limits(record.system)))
+        condition = if_unchanged(record.write_id)
+        try:
+            await self._engine.put_object(
+                container, key, attributes, BytesBody(b""), size_bytes=0, condition=condition
+            )
+        except PreconditionFailedError:
+            message = f"Somebody else has changed the access key {key}; try again."
+            raise IamError("ConcurrentModification", message) from None
 
     async def add_key(
         self, key: str, account: str, limits: KeyLimits | None = None, *, overwrite: bool = False
@@ -298,4 +325,11 @@ def _key_attributes(account: str, limits: KeyLimits | None) -> Attributes:
     system = {_ACCOUNT: account}
     if limits is not None and limits.policy:
         system |= {_POLICY: limits.policy, _EXPIRES: str(limits.expires_s)}
+    if limits is not None and (limits.name or limits.description):
+        system |= {_NAME: limits.name, _DESCRIPTION: limits.description}
     return Attributes("", {}, system)
+
+
+def _key_limits(system: Mapping[str, str]) -> KeyLimits:
+    policy, expires_s = system.get(_POLICY, ""), int(system.get(_EXPIRES, 0))
+    return KeyLimits(policy, expires_s, system.get(_NAME, ""), system.get(_DESCRIPTION, ""))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from storage.auth.keys import SECRET_KEY_RANDOM_BYTES, new_secret_key
 from storage.s3.iam.call import Call, Fields, by_name, date, tag_members
 from storage.s3.iam.errors import IamError, exceeded, exists, invalid, no_such
-from storage.s3.iam.limits import KEYS_MAX, USERS_MAX
+from storage.s3.iam.limits import USERS_MAX
 from storage.s3.iam.model import Key, User
 from storage.s3.iam.names import KEY_ID, USER_ID, new_id
 
@@ -85,8 +85,8 @@ def delete_user(call: Call) -> Fields:
 def create_access_key(call: Call) -> Fields:
     """CreateAccessKey: the only answer that has the secret."""
     user = call.any_user()
-    if len(user.keys) >= KEYS_MAX:
-        raise exceeded("AccessKeysPerUser", KEYS_MAX)
+    if len(user.keys) >= call.keys_max:
+        raise exceeded("AccessKeysPerUser", call.keys_max)
     key_id = new_id(KEY_ID, call.random)
     secret = new_secret_key(call.random.randbytes(SECRET_KEY_RANDOM_BYTES))
     key = Key(key_id, call.sealer.seal(secret.encode(), key_id.encode()), call.now_s)

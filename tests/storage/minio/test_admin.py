@@ -1,7 +1,6 @@
 """MinIO's admin API over a store in memory. tests/container/ runs the real `mc` against it."""
 
 import json
-from functools import partial
 from random import Random
 from types import SimpleNamespace
 
@@ -9,65 +8,33 @@ import pytest
 
 from storage.minio import encryption
 from storage.minio.admin import AdminApp
-from storage.minio.app import MinioApp
 from storage.minio.cluster import has_quorum
 from storage.minio.errors import AdminError
 from storage.s3.iam.store import DirectoryStore, KeyLimits
 from tests.distinct import distinct_bytes
+from tests.storage.minio.admin_steps import (
+    READ,
+    SECRET,
+    add_key,
+    add_user,
+    admin,
+    encrypt,
+    minio_api,
+    rights,
+)
 from tests.storage.s3.iam.iam_harness import advance, iam_of, policy
-from tests.storage.s3.s3_harness import Client, s3_api
-
-encrypt = partial(encryption.encrypt, suite=encryption.PBKDF2_AES)  # the fast one
-ENCRYPTED = ("add-user", "add-service-account", "idp/")
-SECRET = "a long secret"
-READ = json.loads(policy("Allow", ["s3:GetObject", "s3:ListBucket"], "arn:aws:s3:::photos/*"))
+from tests.storage.s3.s3_harness import Client
 
 
 @pytest.fixture
 async def s3(monkeypatch):
-    monkeypatch.setattr("storage.minio.admin.encrypt", encrypt)
-    monkeypatch.setattr("tests.storage.s3.s3_harness._check", lambda *_, **__: None)  # JSON errors
-    async with s3_api() as api:
-        api.minio, api.plain = MinioApp(api.app, api.iam, api.keys, None, "AUTH_test"), api.app
-        await api.clients["test:tester"].call("CreateBucket", Bucket="photos")
+    async with minio_api(monkeypatch) as api:
         yield api
 
 
 @pytest.fixture
 def root(s3):
     return s3.clients["test:tester"]
-
-
-async def admin(client, line, body=None, status=200, headers=None):
-    method, target = line.split()
-    name, _, query = target.partition("?")
-    data = body if isinstance(body, bytes) else json.dumps(body).encode() if body else b""
-    if data and name.startswith(ENCRYPTED):
-        data = encrypt(data, client.secret, Random(0))
-    s3 = client._s3
-    s3.app = s3.minio
-    answer = await client.request(method, f"/minio/admin/v3/{name}", query, headers, data)
-    s3.app = s3.plain
-    assert answer.status == status, answer.body
-    return answer.body
-
-
-async def add_user(root, name, *policies):
-    await admin(root, f"PUT add-user?accessKey={name}", {"secretKey": SECRET})
-    if policies:
-        await admin(root, "POST idp/builtin/policy/attach", {"user": name, "policies": policies})
-    return Client(root._s3, name, SECRET)
-
-
-async def add_key(root, name, **fields):
-    await admin(root, "PUT add-service-account", {"accessKey": name, "secretKey": SECRET, **fields})
-    return Client(root._s3, name, SECRET)
-
-
-async def rights(client):
-    """Return the statuses of a listing and an upload."""
-    listing = await client.request("GET", "/photos")
-    return listing.status, (await client.request("PUT", "/photos/key")).status
 
 
 @pytest.mark.parametrize("name", ["app", "tester"])  # the second is also in the file of users
