@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from base64 import urlsafe_b64encode
-
 from atoll.json_types import Json
 from atoll.listing import Page
 from identity.api.answers import Plain
@@ -11,6 +9,7 @@ from identity.api.bodies import ConsumerChanges
 from identity.service.records import AnyRecord
 from identity.service.tables import CONSUMERS
 from identity.service.transaction import Transaction
+from storage.auth.keys import new_secret_key
 
 SECRET_RANDOM_BYTES = 30
 
@@ -25,7 +24,7 @@ def _get(tx: Transaction, consumer_id: str) -> Json:
 
 def _create(tx: Transaction, ref: Json) -> Json:
     """Create a consumer. Its secret is shown only in this response."""
-    secret = urlsafe_b64encode(tx.random.randbytes(SECRET_RANDOM_BYTES)).decode("ascii")
+    secret = new_secret_key(tx.random.randbytes(SECRET_RANDOM_BYTES))
     new_id = tx.new_id()
     sealed = tx.sealer.seal(secret.encode(), new_id.encode())
     created = CONSUMERS.create(

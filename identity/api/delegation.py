@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from base64 import urlsafe_b64encode
 from typing import Any
 
 from sqlalchemy import and_, true
@@ -21,6 +20,7 @@ from identity.service import trusts
 from identity.service.records import ApplicationCredential, Trust
 from identity.service.transaction import Transaction
 from identity.tokens.claim import Claim
+from storage.auth.keys import new_secret_key
 
 _USER = "/v3/users/{user_id}"
 _TRUSTS = "/v3/OS-TRUST/trusts"
@@ -67,7 +67,7 @@ async def create_credential(identity: Identity, call: Call[Any]) -> ResponseBody
     else:
         random = identity.world.random
         raw = random.randbytes(credentials.SECRET_RANDOM_BYTES)
-        secret = urlsafe_b64encode(raw).rstrip(b"=").decode("ascii")
+        secret = new_secret_key(raw).rstrip("=")
         secret_hash = hash_secret(secret, FOR_MACHINES, random)
     role_ids = [str(role_id) for role_id in call.caller.facts["role_ids"]]  # type: ignore[attr-defined]
     created = await identity.write(

@@ -10,6 +10,9 @@ from typing import Final, NamedTuple, Protocol
 from storage.auth.authenticator import Identity
 
 ACCESS_KEY_FORM: Final = re.compile(r"[A-Za-z0-9_.-]{3,128}")
+FIXED_KEY_FORM: Final = re.compile(r"[A-Za-z0-9_./+@-]{3,128}")
+"""The form of a key that an operator chooses, which may be an e-mail address or in base64."""
+FIXED_KEY_RULE: Final = "must be 3 to 128 letters, digits, or any of . _ - / + @"
 ACCESS_KEY_RANDOM_BYTES: Final = 10
 SECRET_KEY_RANDOM_BYTES: Final = 30
 _PREFIX: Final = "ATOL"
@@ -95,5 +98,8 @@ def new_access_key(random: bytes) -> str:
 
 
 def new_secret_key(random: bytes) -> str:
-    """Return a new secret, made from random bytes."""
-    return urlsafe_b64encode(random).decode("ascii")
+    """Return a new secret, made from random bytes.
+
+    It never begins with "-", because command lines would take it for an option.
+    """
+    return re.sub("^-", "_", urlsafe_b64encode(random).decode("ascii"))

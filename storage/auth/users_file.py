@@ -7,7 +7,6 @@ the storage `account` (by default `ACCOUNT_PREFIX` and the first part of the nam
 
 from __future__ import annotations
 
-from base64 import urlsafe_b64encode
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -18,8 +17,9 @@ from atoll.world import FileTooLargeError, World, read_file
 from storage.auth.account_ids import account_id
 from storage.auth.authenticator import ACCOUNT_PREFIX
 from storage.auth.keys import (
-    ACCESS_KEY_FORM,
     ACCESS_KEY_RANDOM_BYTES,
+    FIXED_KEY_FORM,
+    FIXED_KEY_RULE,
     SECRET_KEY_RANDOM_BYTES,
     new_access_key,
     new_secret_key,
@@ -109,7 +109,7 @@ def create_users_file(path: Path, world: World) -> Credentials:
     Raises:
         DiskError: it cannot be written.
     """
-    key = urlsafe_b64encode(world.random.randbytes(_KEY_SIZE_BYTES)).decode("ascii")
+    key = new_secret_key(world.random.randbytes(_KEY_SIZE_BYTES))
     access_key = new_access_key(world.random.randbytes(ACCESS_KEY_RANDOM_BYTES))
     secret_key = new_secret_key(world.random.randbytes(SECRET_KEY_RANDOM_BYTES))
     account = ACCOUNT_PREFIX + "demo"
@@ -230,8 +230,8 @@ def _parse_user(entry: Mapping[str, Any], where: str) -> User:
     if "access_key" in entry or "secret_key" in entry:
         access_key = _text(entry, "access_key", where, KEY_BYTES_MAX)
         secret_key = _text(entry, "secret_key", where, KEY_BYTES_MAX)
-        if not ACCESS_KEY_FORM.fullmatch(access_key):
-            raise ValueError(f"{where}: access_key must be 3 to 128 letters, digits, '.', '_', '-'")
+        if not FIXED_KEY_FORM.fullmatch(access_key):
+            raise ValueError(f"{where}: access_key {FIXED_KEY_RULE}")
     groups = _names(entry, "groups", where)
     return User(name, key, account, roles, groups, access_key, secret_key)
 

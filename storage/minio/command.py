@@ -28,10 +28,23 @@ from storage.minio.volumes import (
     warn_unless_persistent,
 )
 
+_CERTS_DIR = click.option(
+    "--certs-dir", "-S", help="Folder with public.crt and private.key, for HTTPS."
+)
+_QUIET = click.option("--quiet", is_flag=True, help="Log only warnings and errors.")
+_JSON = click.option("--json", "as_json", is_flag=True, help="Log JSON.")
+_ANONYMOUS = click.option("--anonymous", is_flag=True, help="Has no effect.")
+
 
 @click.group()
-def minio() -> None:
+@_CERTS_DIR
+@_QUIET
+@_JSON
+@_ANONYMOUS
+@click.pass_context
+def minio(context: click.Context, /, **flags: str | bool | None) -> None:
     """Atoll, with the command line of MinIO."""
+    context.default_map = {"server": flags}  # MinIO takes these before and after the command
 
 
 @minio.command()
@@ -40,9 +53,10 @@ def minio() -> None:
 @click.option(
     "--console-address", default=":9001", envvar="MINIO_CONSOLE_ADDRESS", help="Of the console."
 )
-@click.option("--certs-dir", "-S", help="Folder with public.crt and private.key, for HTTPS.")
-@click.option("--quiet", is_flag=True, help="Log only warnings and errors.")
-@click.option("--json", "as_json", is_flag=True, help="Log JSON.")
+@_CERTS_DIR
+@_QUIET
+@_JSON
+@_ANONYMOUS
 @click.option("--set", "assignments", multiple=True, help="As for atoll up.")
 def server(
     folders: tuple[str, ...],
@@ -51,11 +65,14 @@ def server(
     certs_dir: str | None,
     quiet: bool,
     as_json: bool,
+    anonymous: bool,
     assignments: tuple[str, ...],
 ) -> None:
     """Run the store and its console, with their data in FOLDER."""
     if len(folders) > 1 or is_several_folders(folders[0]):
         raise OperatorError(f"server takes one folder; {MORE_DISKS}")
+    if anonymous:
+        warn("--anonymous has no effect; the log may name buckets, objects and users")
     environment = translate(os.environ)
     folder = choose_folder(Path(folders[0]), os.environ)
     refuse_minio_data(folder)

@@ -23,6 +23,7 @@ BITNAMI_CERTS: Final = Path("/certs")
 MORE_DISKS: Final = "add disks or nodes with atoll device and atoll cluster"
 _CERTIFICATE: Final = "public.crt"
 _KEY: Final = "private.key"
+_TLS_SUFFIXES: Final = (".cer", ".cert", ".crt", ".der", ".key", ".p12", ".pem", ".pfx")
 _SECRETS: Final = Path("/run/secrets")
 """MinIO looks here for a file that is named without a folder."""
 _ALIASES: Final = {
@@ -160,7 +161,7 @@ def read_tls_settings(
     elif bitnami_dir:
         warn("MINIO_CERTS_DIR has no effect with --certs-dir, or without MINIO_SCHEME=https")
     folder = Path(certs_dir or f"{environment.get('HOME', '')}/.minio/certs")
-    if _has_files(folder) if certs_dir else os.path.lexists(folder / _CERTIFICATE):
+    if _has_tls_files(folder) if certs_dir else os.path.lexists(folder / _CERTIFICATE):
         return _tls_settings(folder)
     if scheme == "https":
         expected = certs_dir or bitnami_dir or BITNAMI_CERTS
@@ -177,9 +178,9 @@ def _tls_settings(folder: Path) -> dict[str, object]:
     }
 
 
-def _has_files(folder: Path) -> bool:
+def _has_tls_files(folder: Path) -> bool:
     """Return whether a folder is meant for TLS. A misnamed certificate must not lead to HTTP."""
     try:
-        return any(not path.is_dir() for path in folder.iterdir())
+        return any(path.suffix.lower() in _TLS_SUFFIXES for path in folder.iterdir())
     except FileNotFoundError:
         return False

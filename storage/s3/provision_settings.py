@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from atoll.config import setting
-from storage.auth.keys import ACCESS_KEY_FORM
+from storage.auth.keys import FIXED_KEY_FORM, FIXED_KEY_RULE
 
 ANONYMOUS_ACCESS: Final = ("none", "private", "download", "upload", "public")
 SECRET_LENGTHS: Final = range(8, 257)
@@ -19,8 +19,7 @@ def is_valid_secret(secret: str) -> bool:
 
 
 def _check_access_key(key: str) -> str | None:
-    is_valid = not key or ACCESS_KEY_FORM.fullmatch(key)
-    return None if is_valid else "must be 3 to 128 letters, digits, '.', '_' or '-'"
+    return None if not key or FIXED_KEY_FORM.fullmatch(key) else FIXED_KEY_RULE
 
 
 def _check_buckets(buckets: tuple[str, ...]) -> str | None:

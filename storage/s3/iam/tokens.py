@@ -121,6 +121,9 @@ class SessionTokens:
             TokenTooLongError: its policies are too long.
         """
         access_key = new_id(SESSION_KEY_ID, self._random)
+        # See `new_secret_key`. All releases must derive the same secret, so the id changes instead.
+        while self.secret(access_key).startswith("-"):
+            access_key = new_id(SESSION_KEY_ID, self._random)
         packed = zlib.compress(msgpack.packb(session.stored_fields()), 9)
         if session.context:
             packed += msgpack.packb(session.context)

@@ -111,7 +111,7 @@ def test_keys_of_the_file_are_read() -> None:
         ([{"name": "a:b", "key": "k", "access_key": "AKIA"}], "secret_key must be"),
         ([{"name": "a:b", "key": "k", "secret_key": "s"}], "access_key must be"),
         (
-            [{"name": "a:b", "key": "k", "access_key": "A/B", "secret_key": "s"}],
+            [{"name": "a:b", "key": "k", "access_key": "A,B", "secret_key": "s"}],
             "3 to 128 letters",
         ),
         (

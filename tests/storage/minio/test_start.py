@@ -14,13 +14,16 @@ from atoll.up.environment import settings_in
 from atoll.world import real_world
 from atoll.world.cgroups import default_workers
 from identity.service import provisioned_login
+from storage.auth.keys import AccessKey, new_secret_key
 from storage.auth.static_users import identity_of
 from storage.auth.users_file import create_users_file, read_users_file, replace_first_key
-from storage.minio.command import server
+from storage.minio.command import minio, server
 from storage.s3.errors import S3Error
+from storage.s3.iam.tokens import Origin, Session, SessionTokens
+from storage.s3.provision_settings import _check_access_key
 from storage.s3.provisioning import provide_buckets
 from tests.identity.identity_cloud import open_cloud
-from tests.storage.s3.s3_harness import USERS, s3_api
+from tests.storage.s3.s3_harness import USERS, Client, s3_api
 
 ROOT = {"MINIO_ROOT_USER": "root", "MINIO_ROOT_PASSWORD": "root secret"}
 OWN = {"ATOLL_ACCESS_KEY": "root", "ATOLL_SECRET_KEY": "root secret"}
@@ -76,6 +79,47 @@ def test_minios_command_line(tmp_path, executed, variables):
     assert "--listen=0.0.0.0:9900" in command
     assert ("--set=s3.minio_compatibility=true" in command) == (variables is ROOT)
     assert list(settings_in(environment).values()) == ["root", "root secret", ["photos"]]
+
+
+def test_flags_before_the_command(tmp_path, executed):
+    certs, data = tmp_path / "certs", str(tmp_path / "data")
+    (certs / "CAs").mkdir(parents=True)
+    (certs / ".gitkeep").touch()
+    arguments = ["-S", str(certs), "--quiet", "--anonymous", "server", "--json", data]
+    assert "serving HTTP" in CliRunner(env=ROOT).invoke(minio, arguments).stderr
+    (certs / "public.crt").touch()
+    CliRunner(env=ROOT).invoke(minio, arguments)
+    CliRunner(env=ROOT).invoke(minio, ["server", data])
+    plain, secure, default = (" ".join(command) for command, _ in executed)
+    for setting in ('log.level="warning"', 'log.format="json"', f"{certs}/public.crt"):
+        assert setting in secure
+        assert setting not in default
+    assert "tls" not in plain.replace(str(tmp_path), "")
+
+
+@pytest.mark.parametrize("name", ["ops/root", "a+b", "root@example.com"])
+async def test_unusual_root_users_can_sign(tmp_path, name):
+    path, world = tmp_path / "users.toml", real_world()
+    assert _check_access_key(name) is None
+    create_users_file(path, world)
+    replace_first_key(path, world, name, "root secret")
+    user = read_users_file(path, world)["demo:admin"]
+    async with s3_api() as s3:
+        s3.keys.keys[name] = AccessKey(user.access_key, user.secret_key, identity_of(user))
+        root = Client(s3, name, "root secret")
+        assert (await root.request("GET", "/")).status == 200
+        assert (await s3.anonymous.request("GET", "/", root.presign("GET", "/"))).status == 200
+
+
+def test_no_generated_secret_begins_with_a_hyphen():
+    secrets = [new_secret_key(bytes([first, *range(29)])) for first in range(256)]
+    tokens = SessionTokens(bytes(32), Random(0))
+    session = Session(Origin.ROLE, "AUTH_test", "role", "id", "title", 1, (), (), 0)
+    for _ in range(300):
+        access_key, secret, _ = tokens.issue(session)
+        assert secret == tokens.secret(access_key)
+        secrets.append(secret)
+    assert not [secret for secret in secrets if secret.startswith("-")]
 
 
 def test_the_key_is_written_once_and_as_it_is(tmp_path):
