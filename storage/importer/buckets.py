@@ -24,6 +24,8 @@ from storage.model.version_rows import VersionQuery
 from storage.proxy.engine import Engine
 from storage.s3.configuration import Configurations
 from storage.s3.errors import S3Error
+from storage.s3.lifecycle.document import activate_features, parse_lifecycle
+from storage.s3.lifecycle.expiration import LIFECYCLE
 from storage.s3.marks import OBJECT_LOCK, VERSIONING
 from storage.s3.names import BucketNames, is_addressable, is_marked
 
@@ -123,6 +125,8 @@ async def prepare_bucket(
     here = {} if container is None else await settings_of(engine, container, settings.values)
     changes = merge_settings(here, settings)
     baseline = changes.pop(BASELINE, "")
+    if lifecycle := changes.get(DOCUMENT + LIFECYCLE):
+        await activate_features(parse_lifecycle(lifecycle.encode()), engine.features)
     values = {key: value for key, value in changes.items() if not key.startswith(DOCUMENT)}
     link = ImportLink(job.name, falls_through=True, has_versions=VERSIONING in settings.values)
     await engine.create_container(job.account, name, {**values, **link.values(), IMPORTED: "yes"})

@@ -98,6 +98,15 @@ BACKUP_FENCING = ReleaseFeature(
     "backup-fencing", "0.5.0", Scope.CLUSTER, "fenced removals of volume backups"
 )
 """The node obeys `storage.volume.backup_fence`, and takes an empty list for a reservation."""
+LARGE_POLICIES = ReleaseFeature(
+    "large-policies", "0.5.0", Scope.CLUSTER, "managed policies of more than 20 KiB"
+)
+VERSION_LIMITS = ReleaseFeature(
+    "version-limits",
+    "0.5.0",
+    Scope.CLUSTER,
+    "lifecycle rules that only limit the number of versions",
+)
 
 FEATURES = declared_in(globals())  # declare features above this line
 CLUSTER_FEATURES = tuple(one for one in FEATURES if one.scope is Scope.CLUSTER)

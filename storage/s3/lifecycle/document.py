@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 from atoll.aws.xml import Element, content_of, document
+from atoll.features import FeatureGate
+from storage.model.features import VERSION_LIMITS
 from storage.s3.attributes.retention import parse_date
 from storage.s3.documents import allow_only, boolean, integer, only, parse_document
 from storage.s3.errors import S3Error
@@ -36,18 +38,34 @@ def parse_lifecycle(data: bytes) -> tuple[Rule, ...]:
     return _rules(parse_document(data, ROOT))
 
 
-def with_ids(data: bytes, draw: Callable[[], str]) -> bytes:
+async def activate_features(rules: Iterable[Rule], features: FeatureGate) -> None:
+    """Check that all nodes can read rules, before they are stored. On cancel: repeat it.
+
+    Raises:
+        FeatureUnavailableError: a node cannot.
+    """
+    if any(rule.only_counts_versions for rule in rules):
+        await features.activate(VERSION_LIMITS)
+
+
+def with_ids(data: bytes, draw: Callable[[], str], *, is_like_minio: bool = False) -> bytes:
     """Return a valid document in which every rule has an id.
 
     Args:
         data: the document.
         draw: returns a new id.
+        is_like_minio: whether a rule may lack a filter, and then gets an empty one, and whether it
+            may only count versions.
 
     Raises:
         S3Error: the errors of `parse_lifecycle`.
     """
     root = parse_document(data, ROOT)
-    _rules(root)
+    for rule in root:
+        if is_like_minio and rule.find("Filter") is None and rule.find("Prefix") is None:
+            rule.children.append(Element("Filter", {}))
+    if any(rule.only_counts_versions for rule in _rules(root)) and not is_like_minio:
+        raise S3Error("MalformedXML")
     for rule in root:
         if not rule.value("ID"):
             rule.children = [child for child in rule if child.name != "ID"]
@@ -166,13 +184,11 @@ def _noncurrent(rule: Rule, element: Element) -> Rule:
     found = _the_one(element, action, "NoncurrentDays", "NewerNoncurrentVersions")
     if found is None:
         return rule
+    rule = rule._replace(noncurrent_kept=_noncurrent_kept(found, action))
     days = only(found, "NoncurrentDays")
     if days is None:
-        raise S3Error("MalformedXML")
-    kept = _noncurrent_kept(found, action)
-    return rule._replace(
-        noncurrent_days=_positive(days, "NoncurrentDays", action), noncurrent_kept=kept
-    )
+        return rule
+    return rule._replace(noncurrent_days=_positive(days, "NoncurrentDays", action))
 
 
 def _noncurrent_kept(element: Element, action: str) -> int:

@@ -88,7 +88,8 @@ class Rule(NamedTuple):
         at_s: date on which the current version expires, whatever its age.
         expires_markers: whether a delete marker is removed if it is the only version.
         noncurrent_days: a noncurrent version is removed so many days after it was replaced.
-        noncurrent_kept: so many of the newest noncurrent versions are always kept.
+        noncurrent_kept: so many of the newest noncurrent versions are always kept. Without
+            `noncurrent_days`, all older ones are removed at once, as at MinIO.
         abort_days: an incomplete upload is aborted after so many days.
         transitions: of the current version.
         noncurrent_transitions: of noncurrent versions.
@@ -105,6 +106,11 @@ class Rule(NamedTuple):
     abort_days: int | None = None
     transitions: tuple[Transition, ...] = ()
     noncurrent_transitions: tuple[Transition, ...] = ()
+
+    @property
+    def only_counts_versions(self) -> bool:
+        """Whether it removes noncurrent versions by their number, whatever their age."""
+        return self.noncurrent_days is None and self.noncurrent_kept > 0
 
     def expires_s(self, created_s: float, day_s: float) -> float | None:
         """Return when a current version expires, given its creation time; None for never."""
@@ -250,11 +256,11 @@ def _is_meant(filter_: Filter, version: Version) -> bool:
 def _ends(rule: Rule, version: Version, calendar: Calendar) -> bool:
     now_s, day_s = calendar
     if version.replaced_s is not None:
-        return (
-            rule.noncurrent_days is not None
-            and version.newer_noncurrent >= rule.noncurrent_kept
-            and due_s(version.replaced_s, rule.noncurrent_days, day_s) <= now_s
-        )
+        if version.newer_noncurrent < rule.noncurrent_kept:
+            return False
+        if rule.noncurrent_days is None:
+            return rule.only_counts_versions
+        return due_s(version.replaced_s, rule.noncurrent_days, day_s) <= now_s
     if version.is_marker and not version.is_alone:
         return False
     if version.is_marker and rule.expires_markers:

@@ -35,7 +35,7 @@ from storage.s3.attributes.tags import tags_of
 from storage.s3.attributes.versions import versioning_of
 from storage.s3.configuration import Configurations
 from storage.s3.configured_buckets import configured_buckets
-from storage.s3.lifecycle.document import parse_lifecycle
+from storage.s3.lifecycle.document import NONCURRENT_KEPT_MAX, parse_lifecycle
 from storage.s3.lifecycle.expiration import LIFECYCLE
 from storage.s3.lifecycle.rules import (
     Calendar,
@@ -160,37 +160,54 @@ class Lifecycle:
         name = start
         needs_sizes = any(rule.filter.has_size for rule in rules)
         walk = walk_versions(self._engine, bucket, start, needs_sizes=needs_sizes)
+        newest: list[VersionEntry] = []  # of the current name, as many as a rule can keep
         async with aclosing(walk) as versions:
             async for entry, version in versions:
-                if entry.name != name and must_stop():
-                    return name
-                name = entry.name
+                if entry.name != name:
+                    if must_stop():
+                        return name
+                    name, newest = entry.name, []
+                if len(newest) <= NONCURRENT_KEPT_MAX:
+                    newest.append(entry)
                 report.versions += 1
                 with isolate_object(bucket, entry.name, entry.version):
-                    if await self._is_to_go(bucket, rules, entry, version, calendar):
+                    rule = await self._due_rule(bucket, rules, entry, version, calendar)
+                    if rule and await self._has_kept_versions(bucket, rule, version, newest):
                         await self._remove(bucket, entry, version, report)
         return None
 
-    async def _is_to_go(
+    async def _has_kept_versions(
+        self, bucket: ContainerRecord, rule: Rule, version: Version, newest: list[VersionEntry]
+    ) -> bool:
+        """Return whether the current version and those that a rule keeps still exist.
+
+        If a client has deleted one since the listing, an older version has taken its place.
+        """
+        if version.replaced_s is None or not rule.noncurrent_kept:
+            return True
+        for entry in newest[: rule.noncurrent_kept + 1]:
+            if await self._engine.object(bucket, entry.name, entry.version) is None:
+                return False
+        return True
+
+    async def _due_rule(
         self,
         bucket: ContainerRecord,
         rules: tuple[Rule, ...],
         entry: VersionEntry,
         version: Version,
         calendar: Calendar,
-    ) -> bool:
-        """Decide whether to remove a version. Its tags are read only if a rule depends on them."""
+    ) -> Rule | None:
+        """Return a rule that removes a version. Its tags are read only if a rule needs them."""
         if any(rule.filter.has_size for rule in rules) and await self._lacks_size(bucket, entry):
             rules = tuple(rule for rule in rules if not rule.filter.has_size)
-        if rule_that_ends(rules, version, calendar) is not None:
-            return True
-        if version.is_marker or not rules_on_tags(rules, version):
-            return False
+        due = rule_that_ends(rules, version, calendar)
+        if due is not None or version.is_marker or not rules_on_tags(rules, version):
+            return due
         record = await self._engine.object(bucket, entry.name, entry.version)
         if record is None:
-            return False
-        known = version._replace(tags=tags_of(record))
-        return rule_that_ends(rules, known, calendar) is not None
+            return None
+        return rule_that_ends(rules, version._replace(tags=tags_of(record)), calendar)
 
     async def _lacks_size(self, bucket: ContainerRecord, entry: VersionEntry) -> bool:
         """Return whether a size of 0 may only mean that a reference could not be followed."""

@@ -8,7 +8,7 @@ from typing import Final
 
 from storage.s3.documents import read_body
 from storage.s3.errors import S3Error
-from storage.s3.lifecycle.document import parse_lifecycle, with_ids
+from storage.s3.lifecycle.document import activate_features, parse_lifecycle, with_ids
 from storage.s3.lifecycle.expiration import LIFECYCLE
 from storage.s3.lifecycle.rules import MINIMUM, MINIMUMS
 from storage.s3.lifecycle.transition_checks import check_mapped
@@ -41,6 +41,7 @@ class Lifecycles:
         self._engine = services.engine
         self._size_bytes_max = services.settings.document_bytes_max
         self._accepts_any_class = services.accepts_any_class
+        self._is_like_minio = services.settings.minio_compatibility
         self._random = services.world.random
 
     def handlers(self) -> Mapping[str, Handler]:
@@ -59,7 +60,8 @@ class Lifecycles:
 
     async def put(self, request: Request) -> Response:
         """PutBucketLifecycleConfiguration. Rules without an id get one."""
-        data = with_ids(await read_body(request, self._size_bytes_max), self._draw_id)
+        body = await read_body(request, self._size_bytes_max)
+        data = with_ids(body, self._draw_id, is_like_minio=self._is_like_minio)
         rules = parse_lifecycle(data)
         if not self._accepts_any_class:
             check_mapped(rules, self._engine.policies)
@@ -68,6 +70,7 @@ class Lifecycles:
             name = _HEADER.decode()
             raise S3Error("InvalidArgument", ArgumentName=name, ArgumentValue=minimum)
         bucket = request.existing
+        await activate_features(rules, self._engine.features)
         await self._configurations.put(bucket, LIFECYCLE, data)
         if minimum != (bucket.values.get(MINIMUM) or MINIMUMS[0]):
             await self._engine.update_container(bucket.account, bucket.name, {MINIMUM: minimum})

@@ -1,0 +1,87 @@
+"""MinIO's lifecycle rule that keeps the newest versions, whatever their age."""
+
+import pytest
+
+from atoll.features import FixedFeatures
+from storage.model.features import VERSION_LIMITS
+from storage.s3.settings import S3Settings
+from tests.storage.s3.bucket_steps import BUCKET
+from tests.storage.s3.lifecycle.lifecycle_steps import pass_days, rule, set_rules, worker_of
+from tests.storage.s3.s3_harness import ApiError, s3_api
+
+KEEP_TWO = {"NoncurrentVersionExpiration": {"NewerNoncurrentVersions": 2}}
+
+
+@pytest.fixture
+def is_on():
+    return True
+
+
+@pytest.fixture
+async def root(is_on):
+    async with s3_api(S3Settings(minio_compatibility=is_on)) as s3:
+        root, enabled = s3.clients["test:tester"], {"Status": "Enabled"}
+        await root.call("CreateBucket", Bucket=BUCKET)
+        await root.call("PutBucketVersioning", Bucket=BUCKET, VersioningConfiguration=enabled)
+        yield root
+
+
+async def write(root, key, steps):
+    """Upload for each "w" and delete for each "d"; return the ids of the versions, oldest first."""
+    operations = ({"w": "PutObject", "d": "DeleteObject"}[step] for step in steps)
+    return [(await root.call(one, Bucket=BUCKET, Key=key))["VersionId"] for one in operations]
+
+
+async def versions(root):
+    listing = await root.call("ListObjectVersions", Bucket=BUCKET)
+    return {one["VersionId"] for one in listing["Versions"] + listing.get("DeleteMarkers", [])}
+
+
+async def test_only_the_current_and_the_newest_versions_stay(root, monkeypatch):
+    monkeypatch.setattr("storage.s3.lifecycle.versions.PAGE", 2)
+    kept = await write(root, "other", "wwww")
+    for steps in ("w", "wd", "www", "wwww", "wwdwwd"):
+        kept += (await write(root, f"logs/{steps}", steps))[-3:]
+    await set_rules(root, rule(Filter={"Prefix": "logs/"}, **KEEP_TWO))
+    for removed in (4, 0):
+        assert (await worker_of(root._s3).run_once()).removed == removed
+        assert await versions(root) == set(kept)
+        pass_days(root._s3, 1000)
+
+
+@pytest.mark.parametrize("deleted", [-1, -3])
+async def test_a_version_stays_if_a_newer_one_is_deleted_after_the_listing(
+    root, monkeypatch, deleted
+):
+    written, store = await write(root, "a", "wwww"), root._s3.memory.store
+    await set_rules(root, rule(**KEEP_TWO))
+
+    async def list_then_delete(*arguments):
+        monkeypatch.undo()
+        page = await store.list_versions(*arguments)
+        await root.call("DeleteObject", Bucket=BUCKET, Key="a", VersionId=written.pop(deleted))
+        return page
+
+    monkeypatch.setattr(store, "list_versions", list_then_delete)
+    assert (await worker_of(root._s3).run_once()).removed == 0
+    assert await versions(root) == set(written)
+
+
+async def test_a_rule_without_a_filter_applies_to_all_objects(root):
+    written = await write(root, "a", "wwww")
+    await set_rules(root, {"Status": "Enabled", **KEEP_TWO})
+    await worker_of(root._s3).run_once()
+    assert await versions(root) == set(written[1:])
+
+
+@pytest.mark.parametrize("action", [{}, {"NewerNoncurrentVersions": 0}])
+async def test_a_rule_needs_an_age_or_a_number(root, action):
+    with pytest.raises(ApiError, match="400"):
+        await set_rules(root, rule(NoncurrentVersionExpiration=action))
+
+
+@pytest.mark.parametrize(("is_on", "code"), [(True, "ServiceUnavailable"), (False, "MalformedXML")])
+async def test_the_rule_needs_the_setting_and_upgraded_nodes(root, code):
+    root._s3.memory.store.features = FixedFeatures([VERSION_LIMITS])
+    with pytest.raises(ApiError, match=code):
+        await set_rules(root, rule(**KEEP_TWO))
