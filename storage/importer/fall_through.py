@@ -225,7 +225,8 @@ class FallThrough:
     async def _is_outdated_alias(self, container: ContainerRecord, name: str) -> bool:
         """Tell whether MinIO would answer for "/a" with an "a" that was changed or deleted here."""
         stripped = name.lstrip("/")
-        if stripped in (name, "") or IGNORES_ACLS not in container.metadata:  # only MinIO's have it
+        # Only MinIO's buckets have this mark, and those created to behave like them.
+        if stripped in (name, "") or IGNORES_ACLS not in container.metadata:
             return False
         current = await self._store.current_version(container.local, stripped)
         if current is not None and not is_untouched(current):

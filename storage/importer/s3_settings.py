@@ -14,7 +14,7 @@ from storage.importer.source import DOCUMENT, Settings
 from storage.model.policies import Policies
 from storage.s3.access.decision import OWNERSHIP, PUBLIC_BLOCK, Ownership, PublicBlock
 from storage.s3.access.gate import POLICY
-from storage.s3.access.granting import IGNORES_ACLS
+from storage.s3.access.granting import WITHOUT_ACLS
 from storage.s3.access.publication import without_shown_referrers
 from storage.s3.attributes.retention import BUCKET_DEFAULT, parse_configuration
 from storage.s3.attributes.tags import to_xml
@@ -102,7 +102,7 @@ async def read_settings(client: S3Client, bucket: str, policies: Policies) -> Se
 
 def _add_minio_behavior(settings: Settings) -> None:
     """Ignore ACLs, as MinIO does, and name what it does differently without any setting."""
-    settings.values.update({OWNERSHIP: Ownership.ENFORCED.value, IGNORES_ACLS: "1"})
+    settings.values.update(WITHOUT_ACLS)
     settings.unsupported.pop(OWNERSHIP, None)
     settings.unreadable.pop(OWNERSHIP, None)
     settings.risks.extend(_MINIO_RISKS)
@@ -154,7 +154,7 @@ class _Translation:
 
     def _policy(self, _name: str, data: bytes) -> None:
         text = decode_json(data)
-        parse_new_policy(text, Kind.BUCKET, self._bucket)
+        parse_new_policy(text, Kind.BUCKET, self._bucket, is_like_minio=self.is_minio)
         stored = without_shown_referrers(text.encode())
         if stored != text.encode():
             self.omit("the referrers of the Swift ACL, which S3 does not serve")

@@ -23,7 +23,7 @@ from storage.proxy.hidden_containers import purge_bucket, purge_hidden
 from storage.s3.access.acl import ACL
 from storage.s3.access.authorization import Resource
 from storage.s3.access.condition_keys import LOCATION, bucket_tag_keys
-from storage.s3.access.granting import Granting
+from storage.s3.access.granting import WITHOUT_ACLS, Granting
 from storage.s3.access.owner import owner_content
 from storage.s3.attributes.new import STORAGE_CLASSES
 from storage.s3.attributes.tags import parse_tags, to_xml
@@ -44,6 +44,8 @@ CLASSIC_REGION = "us-east-1"
 """The region in which it is no error to create a bucket that the caller already has."""
 
 BUCKETS_PAGE_MAX = 10_000
+FILTERED_PAGE_SIZE = 1000
+"""How many names are read at once for a caller who may see only some of them."""
 ROOM_ATTEMPTS_MAX = 6
 """How often creating a bucket is tried again while others take the last free places."""
 ROOM_PAUSE_S = 0.05
@@ -79,25 +81,32 @@ class Buckets:
         self._random = services.world.random
 
     async def list_own(self, request: Request) -> Response:
-        """ListBuckets: the buckets of the caller's account."""
+        """ListBuckets: the buckets of the caller's account, or those that the caller may use."""
         identity = _known(request)
+        sees_all = await self._is_allowed(request, "s3:ListAllMyBuckets", Resource())
+        if not (sees_all or self._settings.minio_compatibility):
+            raise S3Error("AccessDenied")
         parameters = request.parameters
         limit = parameters.integer("max-buckets", BUCKETS_PAGE_MAX, 1, BUCKETS_PAGE_MAX)
         prefix = parameters.text("prefix")
         region = parameters.text("bucket-region")
         marker = parameters.text("continuation-token")
         found: list[ContainerRecord] = []
-        more = False
         while len(found) <= limit:
-            query = Query(limit=limit + 1 - len(found), marker=marker, prefix=prefix)
+            page_size = limit + 1 - len(found) if sees_all else FILTERED_PAGE_SIZE
+            query = Query(limit=page_size, marker=marker, prefix=prefix)
             entries = await self._containers(identity.account, query)
             for entry in entries:
+                if not (sees_all or await self._may_use(request, entry.name)):
+                    continue
                 record = await self._visible(entry.name, identity)
                 if record is not None and region in ("", self._region(record)):
                     found.append(record)
             if len(entries) < query.limit:
                 break
             marker = entries[-1].name
+        if not (sees_all or found or prefix or region or "continuation-token" in parameters):
+            raise S3Error("AccessDenied")  # as at MinIO, for a user without any bucket
         more = len(found) > limit
         found = found[:limit]
         shown = [
@@ -120,6 +129,26 @@ class Buckets:
                 ("Prefix", prefix or None),
             ),
         )
+
+    async def _may_use(self, request: Request, name: str) -> bool:
+        """Return whether the caller's own policies let them list or locate a bucket.
+
+        The bucket's policy is left out, as at MinIO, so that public buckets do not appear.
+        """
+        await trio.lowlevel.checkpoint()  # thousands of decisions would delay other requests
+        request.document_keys = {"s3:delimiter": ("/",)}
+        bucket = Resource(bucket=name, prefix="")
+        may_list = await self._is_allowed(request, "s3:ListBucket", bucket)
+        return may_list or await self._is_allowed(request, "s3:GetBucketLocation", bucket)
+
+    async def _is_allowed(self, request: Request, action: str, resource: Resource) -> bool:
+        try:
+            await self._authorizer.authorize(request, action, resource)
+        except S3Error as error:
+            if error.code != "AccessDenied":
+                raise
+            return False
+        return True
 
     async def _containers(self, account: str, query: Query) -> list[Entry]:
         try:
@@ -185,6 +214,8 @@ class Buckets:
         if held is None and not self._engine.features.is_active(BUCKET_IDS):
             # It would inherit the container of an earlier bucket's parts, and so their policy.
             await purge_hidden(self._engine, identity.account, parts_name(name, ""))
+        if held is None and self._settings.minio_compatibility:
+            values = {**WITHOUT_ACLS, **values}
         created = await self._make(identity.account, name, values, policy)
         try:
             await self._names.take(name, identity.account, identity.user)

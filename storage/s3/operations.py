@@ -63,7 +63,7 @@ class Operation(NamedTuple):
 # handler checks permissions itself, often because policies can depend on the request's document.
 _TABLE = """
 service
-    1 GET      ListBuckets ListAllMyBuckets
+    1 GET      ListBuckets -
     3 GET+events ListenNotification -
 bucket
     1 GET      ListObjects ListBucket

@@ -124,10 +124,10 @@ class S3Settings:
     )
     minio_compatibility: bool = setting(
         False,
-        "Whether to behave like MinIO where it differs from AWS: AssumeRole needs no role, buckets "
-        "without CORS rules allow any origin by default, keys lose leading slashes, chunks may be "
-        "small, creating a bucket twice is an error, and `localhost` is not among the default "
-        "`domains`.",
+        "Whether to behave like MinIO where it differs from AWS: for example, new buckets ignore "
+        "ACLs, limited users can list their buckets, buckets without CORS rules allow any origin, "
+        "and keys lose leading slashes. See [all differences]"
+        "(../how-to/replace-minio.md#minios-behaviour).",
     )
     minio_metrics_public: bool = setting(
         False, "Whether anybody may scrape `/minio/v2/metrics/` without a token."

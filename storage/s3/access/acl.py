@@ -18,7 +18,7 @@ ALL_USERS = "http://acs.amazonaws.com/groups/global/AllUsers"
 AUTHENTICATED_USERS = "http://acs.amazonaws.com/groups/global/AuthenticatedUsers"
 LOG_DELIVERY = "http://acs.amazonaws.com/groups/s3/LogDelivery"
 ANONYMOUS_ID = "65a011a29cdf8ec533ec3d1ccaae921c"
-"""Canonical user id of the owner of objects that anonymous callers have written."""
+"""Canonical user id of anonymous callers. Up to 0.4.0, it was stored as the owner of objects."""
 
 ACLS_KNOWN_MAX = 4096
 
@@ -100,6 +100,17 @@ class Acl(NamedTuple):
 def private(owner: str) -> Acl:
     """Return the default list, which only gives the owner full control."""
     return Acl(owner, (Grant(owner, Permission.FULL_CONTROL),))
+
+
+def adopted(acl: Acl, bucket_owner: str) -> Acl:
+    """Return an object's list, in which the bucket's owner replaces an anonymous writer.
+
+    Nobody can act as that writer, so nobody could read the object otherwise.
+    """
+    if acl.owner != ANONYMOUS_ID:
+        return acl
+    others = (grant for grant in acl.grants if grant.grantee not in (ANONYMOUS_ID, bucket_owner))
+    return Acl(bucket_owner, (Grant(bucket_owner, Permission.FULL_CONTROL), *others))
 
 
 def canned(name: str, owner: str, bucket_owner: str) -> Acl | None:

@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from atoll.aws.sigv4 import header_names
 from atoll.world import Clock, wall_s
 from storage.auth.keys import AccessKey, Keys, Sessions, TokenExpiredError, TokenKeys
+from storage.s3.access.acl_request import ACL_HEADERS
 from storage.s3.body import UNSIGNED, BodyTerms
 from storage.s3.errors import S3Error
 from storage.s3.request import Request
@@ -45,6 +47,7 @@ class Authentication:
         self._sessions = sessions
         self._allow_v2 = settings.signature_v2
         self._region = settings.aws_region.required
+        self._is_like_minio = settings.minio_compatibility
         self._clock = clock
 
     async def identify(self, request: Request) -> None:
@@ -73,6 +76,8 @@ class Authentication:
                 request.body_terms = body_terms(signed, None)
             return
         found = await find_key(self._keys, self._sessions, claim.access_key, claim.token)
+        if self._is_like_minio and isinstance(claim, ClaimV4) and claim.is_presigned:
+            _adjust_presigned_headers(signed, claim)
         claim.check_terms(signed, int(wall_s(self._clock)), self._region)
         claim.check_signature(signed, found.secret)
         hoisted = claim.hoisted()
@@ -88,6 +93,19 @@ class Authentication:
         request.access_key, request.identity = key, key.identity
         request.scope["atoll"]["user"] = key.identity.user
         request.body_terms = body_terms(request.signed, None)
+
+
+def _adjust_presigned_headers(signed: SignedRequest, claim: ClaimV4) -> None:
+    """Accept what MinIO does: signed headers that are only in the query, and an unsigned ACL.
+
+    The ACL is dropped, because whoever holds the URL must not decide who may read the object.
+    """
+    names = header_names(claim.signed_headers)
+    for name in ACL_HEADERS.difference(names):
+        signed.values.pop(name, None)
+    for name, value in claim.hoisted().items():
+        if name in names:
+            signed.values.setdefault(name, value)
 
 
 async def find_token_key(sources: Sequence[TokenKeys], token: str) -> AccessKey:

@@ -24,6 +24,7 @@ from storage.s3.access.acl import (
     Acl,
     Grant,
     Permission,
+    adopted,
     parse_acl,
     private,
 )
@@ -150,7 +151,9 @@ class Gate:
         facts, record = await self._facts(request, action, resource)
         if action not in PERMISSION_ON_OBJECT or record is not None or resource.is_new:
             return is_allowed(facts)
-        # Only callers who may list the bucket learn that an object is missing.
+        if self._settings.minio_compatibility and is_allowed(facts):
+            return True
+        # Otherwise, only callers who may list the bucket learn that an object is missing.
         if is_denied(facts):
             return False
         bucket = resource._replace(key="", prefix=resource.key)
@@ -280,7 +283,8 @@ def _acl_of_writers(container: ContainerRecord) -> Acl:
 def object_acl(container: ContainerRecord, record: ObjectRecord | None) -> Acl:
     """Return an object's access control list."""
     stored = "" if record is None else record.system.get(ACL, "")
-    return parse_acl(stored) if stored else private(canonical_id(container.account))
+    owner = canonical_id(container.account)
+    return adopted(parse_acl(stored), owner) if stored else private(owner)
 
 
 def read_policy(document: bytes) -> Policy:

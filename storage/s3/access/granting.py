@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from storage.model.container import ContainerRecord
 from storage.proxy.engine import Engine
-from storage.s3.access.acl import ACL, ANONYMOUS_ID, Acl, format_acl, private
+from storage.s3.access.acl import ACL, ANONYMOUS_ID, Acl, adopted, format_acl, private
 from storage.s3.access.acl_request import ACL_HEADERS, acl_of_headers
 from storage.s3.access.authorization import Authorizer, Resource
 from storage.s3.access.decision import (
@@ -26,8 +26,10 @@ FULL_CONTROL_OF_BUCKET_OWNER = b"bucket-owner-full-control"
 IGNORES_ACLS = "x-s3-ignores-acls"
 """Key in a bucket's metadata: while lists are disabled, those of uploads are dropped, not refused.
 
-MinIO does that, so the clients of a bucket that was imported from it may send them.
+MinIO does that, so its clients may send them.
 """
+WITHOUT_ACLS: Mapping[str, str] = {OWNERSHIP: Ownership.ENFORCED.value, IGNORES_ACLS: "1"}
+"""The metadata of a bucket that treats lists as MinIO does."""
 _CANNED = b"x-amz-acl"
 
 
@@ -59,6 +61,8 @@ class Granting:
         asked = request.header(b"x-amz-object-ownership")
         if asked:
             values[OWNERSHIP] = parse_ownership(asked).value
+        elif self._settings.minio_compatibility:
+            return values
         acl = acl_of_headers(request.headers, owner, owner)
         if acl is not None and not acl.is_default:
             if values.get(OWNERSHIP) == Ownership.ENFORCED.value:
@@ -106,7 +110,7 @@ class Granting:
                 raise S3Error("AccessDenied")
             resource = Resource(container, request.bucket, request.key, is_new=True)
             await self._authorizer.authorize(request, "s3:PutObjectAcl", resource)
-        return await self.keep_on_object(container, acl)
+        return await self.keep_on_object(container, adopted(acl, bucket_owner))
 
     async def keep_on_object(self, container: ContainerRecord, acl: Acl) -> dict[str, str]:
         """Return the system metadata for an object's list, and mark the bucket.

@@ -21,7 +21,7 @@ def get_account_summary(call: Call) -> Fields:
         "InstanceProfilesQuota": limits.INSTANCE_PROFILES_MAX,
         "Policies": len(directory.policies),
         "PoliciesQuota": limits.POLICIES_MAX,
-        "PolicySizeQuota": limits.MANAGED_POLICY_SIZE_MAX,
+        "PolicySizeQuota": call.managed_policy_size_max,
         "UserPolicySizeQuota": limits.INLINE_SIZE_MAX["user"],
         "GroupPolicySizeQuota": limits.INLINE_SIZE_MAX["group"],
         "GroupsPerUserQuota": limits.GROUPS_OF_USER_MAX,

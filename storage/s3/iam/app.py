@@ -118,7 +118,7 @@ class IamApp:
             principals.tokens,
             providers,
             principals.suspended,
-            needs_role=not settings.minio_compatibility,
+            is_like_minio=settings.minio_compatibility,
         )
         self._is_like_minio = settings.minio_compatibility
         self._region = settings.aws_region
@@ -272,6 +272,7 @@ class IamApp:
             self._principals.sealer,
             self._issuers,
             keys_max=MINIO_KEYS_MAX if self._is_like_minio else KEYS_MAX,
+            is_like_minio=self._is_like_minio,
         )
 
     async def _identify(self, scope: Scope, body: bytes, service: str) -> tuple[AccessKey, bool]:

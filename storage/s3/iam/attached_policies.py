@@ -44,7 +44,9 @@ class BearerKind(NamedTuple):
         bearer = self.find_for_change(call)
         name = call.parameters.name("PolicyName", _POLICY_NAME_LENGTH_MAX)
         size_max = INLINE_SIZE_MAX[self.kind]
-        text = read_document(call.parameters, "PolicyDocument", size_max)
+        text = read_document(
+            call.parameters, "PolicyDocument", size_max, is_like_minio=call.is_like_minio
+        )
         inline = {**bearer.inline, name: text}
         if sum(map(size_of, inline.values())) > size_max:
             raise exceeded("PolicySize", size_max)

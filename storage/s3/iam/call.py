@@ -14,7 +14,13 @@ from atoll.world import Random
 from storage.auth.key_usage import KeyUse
 from storage.auth.keys import AccessKey
 from storage.s3.iam.errors import IamError, no_such
-from storage.s3.iam.limits import KEYS_MAX, PAGE_SIZE, PAGE_SIZE_MAX
+from storage.s3.iam.limits import (
+    KEYS_MAX,
+    MANAGED_POLICY_SIZE_MAX,
+    MINIO_POLICY_SIZE_MAX,
+    PAGE_SIZE,
+    PAGE_SIZE_MAX,
+)
 from storage.s3.iam.model import Directory, Group, Role, User
 from storage.s3.iam.names import Arn, own_arn, read_arn
 from storage.s3.iam.parameters import Parameters
@@ -58,6 +64,7 @@ class Call:
         key_uses: the keys' last uses, for the operation that shows them.
         region: the cloud's, for the same operation.
         keys_max: how many access keys a user may have.
+        is_like_minio: the setting `s3.minio_compatibility`.
     """
 
     parameters: Parameters
@@ -75,6 +82,12 @@ class Call:
     key_uses: Mapping[str, KeyUse] = field(default_factory=dict)
     region: str = ""
     keys_max: int = KEYS_MAX
+    is_like_minio: bool = False
+
+    @property
+    def managed_policy_size_max(self) -> int:
+        """The limit of a managed policy, in characters other than white space."""
+        return MINIO_POLICY_SIZE_MAX if self.is_like_minio else MANAGED_POLICY_SIZE_MAX
 
     def arn(self, kind: str, path: str, name: str) -> str:
         """Return the ARN of an entity of the account."""

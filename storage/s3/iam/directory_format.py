@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 import msgpack
 
 from atoll.features import ReleaseFeature
-from storage.model.features import INSTANCE_PROFILES, OIDC
+from storage.model.features import INSTANCE_PROFILES, LARGE_POLICIES, OIDC
 from storage.s3.iam.model import (
     Directory,
     Group,
@@ -20,6 +20,7 @@ from storage.s3.iam.model import (
     Role,
     User,
 )
+from storage.s3.policy import POLICY_BYTES_MAX, normalized_size
 
 MAGIC = b"ATIAM"
 VERSION = 4
@@ -28,6 +29,8 @@ in the file of users.
 
 A directory is written in the lowest version from 2 on that holds it, for nodes of older releases.
 """
+_ESCAPE_BYTES_MAX = 12
+"""The size of a character in JSON that has only ASCII."""
 
 T = TypeVar("T", User, Group, Role, ManagedPolicy, OidcProvider, InstanceProfile)
 
@@ -39,7 +42,19 @@ class DirectoryFormatError(Exception):
 def features_of(directory: Directory) -> set[ReleaseFeature]:
     """Return the features that a node needs to read a directory's stored form."""
     parts = {OIDC: directory.oidc_providers, INSTANCE_PROFILES: directory.instance_profiles}
-    return {feature for feature, entries in parts.items() if entries}
+    features = {feature for feature, entries in parts.items() if entries}
+    texts = (version.text for policy in directory.policies.values() for version in policy.versions)
+    if any(map(_is_large, texts)):
+        features.add(LARGE_POLICIES)
+    return features
+
+
+def _is_large(text: str) -> bool:
+    """Return whether 0.4.0 would refuse a policy's size. Short ones are not parsed for that."""
+    return (
+        len(text) > POLICY_BYTES_MAX // _ESCAPE_BYTES_MAX
+        and normalized_size(text) > POLICY_BYTES_MAX
+    )
 
 
 def encode(directory: Directory) -> bytes:

@@ -6,7 +6,7 @@ import re
 
 from storage.s3.iam.errors import IamError, exceeded
 from storage.s3.iam.parameters import Parameters
-from storage.s3.policy import BYTE_ORDER_MARK, Kind, PolicyError, parse_new_policy
+from storage.s3.policy import BYTE_ORDER_MARK, POLICY_BYTES_MAX, Kind, PolicyError, parse_new_policy
 
 _WHITE_SPACE = re.compile(r"\s+")
 
@@ -17,7 +17,12 @@ def size_of(text: str) -> int:
 
 
 def read_document(
-    parameters: Parameters, name: str, size_max: int, kind: Kind = Kind.IDENTITY
+    parameters: Parameters,
+    name: str,
+    size_max: int,
+    kind: Kind = Kind.IDENTITY,
+    *,
+    is_like_minio: bool = False,
 ) -> str:
     """Return a policy document from a request.
 
@@ -26,6 +31,7 @@ def read_document(
         name: the name of the parameter.
         size_max: see `size_of`.
         kind: the kind of policy.
+        is_like_minio: whether a misspelled action is refused.
 
     Raises:
         IamError: ValidationError, MalformedPolicyDocument, LimitExceeded.
@@ -33,17 +39,20 @@ def read_document(
     text = parameters.required(name).removeprefix(BYTE_ORDER_MARK)
     if size_of(text) > size_max:
         raise exceeded("PolicySize", size_max)
-    check_document(text, kind)
+    check_document(text, kind, is_like_minio=is_like_minio, size_max=size_max)
     return text
 
 
-def check_document(text: str, kind: Kind = Kind.IDENTITY) -> None:
-    """Check that a document is a policy.
+def check_document(
+    text: str, kind: Kind = Kind.IDENTITY, *, is_like_minio: bool = False, size_max: int = 0
+) -> None:
+    """Check that a document is a policy; see `read_document`.
 
     Raises:
         IamError: MalformedPolicyDocument.
     """
     try:
-        parse_new_policy(text, kind)
+        size_bytes_max = max(size_max, POLICY_BYTES_MAX)
+        parse_new_policy(text, kind, is_like_minio=is_like_minio, size_bytes_max=size_bytes_max)
     except PolicyError as error:
         raise IamError("MalformedPolicyDocument", str(error)) from error

@@ -24,6 +24,8 @@ THUMBPRINTS_MAX: Final = 5
 
 MANAGED_POLICY_SIZE_MAX: Final = 6144
 """Characters, not counting white space, as for all limits of policies."""
+MINIO_POLICY_SIZE_MAX: Final = 64 * 1024
+"""The same with `s3.minio_compatibility`. MinIO allows 20 KiB, which grow in the translation."""
 INLINE_SIZE_MAX: Final = {"user": 2048, "group": 5120, "role": 10_240}
 """Total size of all inline policies of one user, group or role."""
 TRUST_POLICY_SIZE_MAX: Final = 2048

@@ -9,7 +9,7 @@ from storage.s3.iam import builtin
 from storage.s3.iam.call import Call, Fields, date, members, show_arn, tag_members
 from storage.s3.iam.documents import read_document
 from storage.s3.iam.errors import IamError, exceeded, exists, invalid, no_such
-from storage.s3.iam.limits import MANAGED_POLICY_SIZE_MAX, POLICIES_MAX, POLICY_VERSIONS_MAX
+from storage.s3.iam.limits import POLICIES_MAX, POLICY_VERSIONS_MAX
 from storage.s3.iam.model import Group, ManagedPolicy, PolicyVersion, User
 from storage.s3.iam.names import POLICY_ID, Arn, new_id
 from storage.s3.iam.rights import find_policy
@@ -22,7 +22,7 @@ def create_policy(call: Call) -> Fields:
     """CreatePolicy."""
     parameters, policies = call.parameters, call.directory.policies
     name, path = parameters.name("PolicyName", 128), parameters.path()
-    text = read_document(parameters, "PolicyDocument", MANAGED_POLICY_SIZE_MAX)
+    text = _read_managed(call)
     if name.lower() in policies:
         raise exists("policy", name)
     if len(policies) >= POLICIES_MAX:
@@ -85,7 +85,7 @@ def delete_policy(call: Call) -> Fields:
 def create_policy_version(call: Call) -> Fields:
     """CreatePolicyVersion."""
     _, policy = _policy(call)
-    text = read_document(call.parameters, "PolicyDocument", MANAGED_POLICY_SIZE_MAX)
+    text = _read_managed(call)
     if len(policy.versions) >= POLICY_VERSIONS_MAX:
         raise exceeded("VersionsPerPolicy", POLICY_VERSIONS_MAX)
     version = PolicyVersion(policy.last + 1, text, call.now_s)
@@ -237,3 +237,10 @@ def _show_version(policy: ManagedPolicy, version: PolicyVersion) -> Fields:
 
 def _keep(call: Call, policy: ManagedPolicy) -> None:
     call.directory.policies[policy.name.lower()] = policy
+
+
+def _read_managed(call: Call) -> str:
+    size_max = call.managed_policy_size_max
+    return read_document(
+        call.parameters, "PolicyDocument", size_max, is_like_minio=call.is_like_minio
+    )

@@ -98,7 +98,9 @@ def delete_role(call: Call) -> Fields:
 
 
 def _trust(call: Call, name: str) -> str:
-    text = read_document(call.parameters, name, TRUST_POLICY_SIZE_MAX, Kind.TRUST)
+    text = read_document(
+        call.parameters, name, TRUST_POLICY_SIZE_MAX, Kind.TRUST, is_like_minio=call.is_like_minio
+    )
     check_trust(text)
     return text
 

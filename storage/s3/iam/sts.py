@@ -86,7 +86,8 @@ class Sts:
         directories: the IAM directories.
         tokens: creates their tokens.
         providers: the OpenID Connect providers that the administrator has configured.
-        needs_role: if false, AssumeRole without an existing role returns the caller's own session.
+        is_like_minio: whether AssumeRole without an existing role returns the caller's own
+            session, and a misspelled action is refused.
 
     Attributes:
         handlers: name of an operation that needs a signature → its handler.
@@ -99,9 +100,9 @@ class Sts:
         providers: Providers,
         suspended: Suspensions = NO_SUSPENSIONS,
         *,
-        needs_role: bool = True,
+        is_like_minio: bool = False,
     ) -> None:
-        self._needs_role = needs_role
+        self._is_like_minio = is_like_minio
         self._suspended = suspended
         self._providers = providers
         self._directories = directories
@@ -141,7 +142,9 @@ class Sts:
         arn = account_text(account, "arn:aws:sts::", f":federated-user/{title}")
         if not may_call(ask.key, "sts:GetFederationToken", arn, ask.keys):
             raise _denied(ask, "sts:GetFederationToken", arn)
-        texts, arns = _session_policies(parameters, snapshot.directory, account)
+        texts, arns = _session_policies(
+            parameters, snapshot.directory, account, self._is_like_minio
+        )
         session = session._replace(title=title, policies=texts, policy_arns=arns)
         user: Fields = [("FederatedUserId", account_text(account, after=f":{title}")), ("Arn", arn)]
         return [_show(self._issue(session), session), ("FederatedUser", user)]
@@ -150,7 +153,7 @@ class Sts:
         """AssumeRole: returns a session with a role's rights."""
         parameters = ask.parameters
         parameters.refuse("SerialNumber", "TokenCode", "Tags", "SourceIdentity")
-        if not (self._needs_role or await self._is_role(parameters.get("RoleArn"))):
+        if self._is_like_minio and not await self._is_role(parameters.get("RoleArn")):
             return await self._assume_own_rights(ask)
         request = _role_request(parameters, ask.now_s)
         parameters.text("ExternalId", _EXTERNAL_ID_LENGTH_MAX)
@@ -181,7 +184,9 @@ class Sts:
             ask, "AssumeRole", ask.parameters.number("DurationSeconds", *bounds)
         )
         directory = (await self._directories.get(session.account)).directory
-        texts, arns = _session_policies(ask.parameters, directory, display_name(session.account))
+        texts, arns = _session_policies(
+            ask.parameters, directory, display_name(session.account), self._is_like_minio
+        )
         try:
             texts = tuple(translate_policy(json.loads(text)) for text in texts)
         except PolicyError as error:
@@ -234,7 +239,7 @@ class Sts:
             message = "The requested DurationSeconds exceeds the MaxSessionDuration set for this "
             raise IamError("ValidationError", message + "role.")
         name = display_name(account)
-        texts, arns = _session_policies(parameters, directory, name)
+        texts, arns = _session_policies(parameters, directory, name, self._is_like_minio)
         session = Session(
             Origin.ROLE, account, role.name, role.id, title, now_s + duration_s, texts, arns, now_s
         )._replace(context=context)
@@ -293,7 +298,7 @@ def _user_session(ask: Ask, action: str, duration_s: int) -> Session:
 
 
 def _session_policies(
-    parameters: Parameters, directory: Directory, account: str
+    parameters: Parameters, directory: Directory, account: str, is_like_minio: bool
 ) -> tuple[tuple[str, ...], tuple[str, ...]]:
     """Return the documents and ARNs of the policies that restrict a session.
 
@@ -304,7 +309,7 @@ def _session_policies(
     if len(text) > limits.SESSION_POLICY_SIZE_MAX:
         raise IamError("PackedPolicyTooLarge", "The session policy is too long.")
     if text:
-        check_document(text)
+        check_document(text, is_like_minio=is_like_minio)
     arns = tuple(parameters.members("PolicyArns", "arn"))
     if len(arns) > _POLICY_ARNS_MAX:
         most = f"Member must have length at most {_POLICY_ARNS_MAX}"

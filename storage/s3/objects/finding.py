@@ -29,6 +29,7 @@ class Finder:
     def __init__(self, services: Services) -> None:
         self._engine: Engine = services.engine
         self._authorizer = services.authorizer
+        self._is_like_minio = services.settings.minio_compatibility
 
     async def find(self, request: Request) -> ObjectRecord:
         """Return the record of the requested object or version.
@@ -46,7 +47,8 @@ class Finder:
     async def absent(self, request: Request, version: bytes | None) -> S3Error:
         """Return the error for a missing object.
 
-        Callers who may not list the bucket do not learn whether the object exists.
+        At AWS, callers who may not list the bucket do not learn whether the object exists. At
+        MinIO, the permission for the request itself is enough.
 
         Returns:
             NoSuchVersion, NoSuchKey, or AccessDenied.
@@ -55,11 +57,12 @@ class Finder:
         if version is not None:
             shown = request.parameters.text("versionId")
             return S3Error("NoSuchVersion", Key=key, VersionId=shown)
-        bucket = Resource(request.container, request.bucket, prefix=key)
-        try:
-            await self._authorizer.authorize(request, "s3:ListBucket", bucket)
-        except S3Error as error:
-            return error
+        if not self._is_like_minio:
+            bucket = Resource(request.container, request.bucket, prefix=key)
+            try:
+                await self._authorizer.authorize(request, "s3:ListBucket", bucket)
+            except S3Error as error:
+                return error
         if is_versioned(request.existing):
             marker = await self._engine.current_version(request.existing, key)
             if marker is not None and is_delete_marker(marker):

@@ -2,7 +2,8 @@
 
 No I/O. `document` contains statements and verdicts, `condition` the operators, `principal` callers
 and principals, `glob` patterns, `public` the test for public access, `actions` the actions of S3,
-`keys` the known condition keys, and `accounts` the names of accounts.
+`spelling` those of other services, `keys` the known condition keys, and `accounts` the names of
+accounts.
 """
 
 from storage.s3.policy.accounts import account_text
@@ -16,6 +17,7 @@ from storage.s3.policy.document import (
     Verdict,
     decode_json,
     judge_all,
+    normalized_size,
     parse_new_policy,
     parse_policy,
 )
@@ -38,6 +40,7 @@ __all__ = [
     "decode_json",
     "is_public",
     "judge_all",
+    "normalized_size",
     "parse_new_policy",
     "parse_policy",
 ]

@@ -51,6 +51,14 @@ _LEVELS = (
 ALL_ACTIONS = {f"s3:{name}": level for names, level in _LEVELS for name in names}
 """Action → type of its resource: "service", "bucket" or "object"."""
 
+_MINIO_LEVELS = (
+    ("DeleteBucketCors ForceDeleteBucket GetBucketCors GetBucketQOS HeadBucket", "bucket"),
+    ("ListenBucketNotification ListenNotification PutBucketCors PutBucketQOS", "bucket"),
+    ("PutObjectFanOut ResetBucketReplicationState", "object"),
+)
+MINIO_ACTIONS = {f"s3:{name}": level for names, level in _MINIO_LEVELS for name in names.split()}
+"""The same for the actions that only MinIO has, or that it spells differently."""
+
 WEB_IDENTITY_ACTION = "sts:AssumeRoleWithWebIdentity"
 _STS_ACTIONS = ("AssumeRole", "GetCallerIdentity", "GetFederationToken", "GetSessionToken")
 _WILDCARD = re.compile(r"[*?]")
@@ -60,6 +68,14 @@ _WILDCARD = re.compile(r"[*?]")
 def actions_like(pattern: Glob) -> frozenset[str]:
     """Return the actions of S3 that match a pattern, ignoring case."""
     return frozenset(name for name in ALL_ACTIONS if pattern.matches(name, {}, ignore_case=True))
+
+
+def levels_of(pattern: Glob, *, is_like_minio: bool) -> set[str]:
+    """Return the types of resources of the actions of S3 that match a pattern."""
+    levels = {ALL_ACTIONS[name] for name in actions_like(pattern)}
+    if is_like_minio:
+        levels |= {level for name, level in MINIO_ACTIONS.items() if pattern.matches(name, {})}
+    return levels
 
 
 def services_of(patterns: Iterable[Glob]) -> frozenset[str]:

@@ -12,14 +12,16 @@ from functools import lru_cache
 from typing import Any, NamedTuple
 
 from storage.s3.policy.accounts import spellings
-from storage.s3.policy.actions import ALL_ACTIONS, WEB_IDENTITY_ACTION, actions_like, services_of
+from storage.s3.policy.actions import WEB_IDENTITY_ACTION, levels_of, services_of
 from storage.s3.policy.condition import Condition, parse_conditions
 from storage.s3.policy.error import PolicyError
 from storage.s3.policy.glob import Glob, Keys, parse_glob
 from storage.s3.policy.keys import S3, SERVICES, STS, is_claim, is_told
 from storage.s3.policy.principal import Caller, Match, Principals, parse_principals
+from storage.s3.policy.spelling import check_action
 
 POLICY_BYTES_MAX = 20 * 1024
+"""The default limit of `normalized_size`. Nodes of 0.4.0 cannot read a larger policy."""
 POLICIES_KNOWN_MAX = 512
 ARN_PREFIX = "arn:aws:s3:::"
 BYTE_ORDER_MARK = "\ufeff"
@@ -212,23 +214,19 @@ def judge_all(policies: Iterable[Policy], question: Question) -> Verdict:
 
 
 @lru_cache(maxsize=POLICIES_KNOWN_MAX)
-def parse_policy(text: str, kind: Kind, bucket: str = "") -> Policy:
+def parse_policy(text: str, kind: Kind, bucket: str = "", *, is_like_minio: bool = False) -> Policy:
     """Return the policy in a JSON document.
 
     Args:
         text: the document.
         kind: the kind of entity that it is attached to.
         bucket: the bucket that the policy must apply to; if empty, this is not checked.
+        is_like_minio: whether MinIO's own actions count as applying to the bucket.
 
     Raises:
         PolicyError: the policy is invalid.
     """
     document = _load(text)
-    if len(json.dumps(document, separators=(",", ":")).encode()) > POLICY_BYTES_MAX:
-        raise PolicyError(
-            f"Normalized policy document exceeds the maximum allowed size of "
-            f"{POLICY_BYTES_MAX} bytes."
-        )
     version = document.get("Version", _VERSIONS[1])
     if version not in _VERSIONS:
         raise PolicyError("The policy must contain a valid version string")
@@ -237,7 +235,10 @@ def parse_policy(text: str, kind: Kind, bucket: str = "") -> Policy:
     has_variables = version == _VERSIONS[0]
     listed = document["Statement"]
     listed = listed if isinstance(listed, list) else [listed]
-    statements = tuple(_statement(fields, kind, bucket, has_variables) for fields in listed)
+    statements = tuple(_statement(fields, kind, has_variables) for fields in listed)
+    if bucket:
+        for statement in statements:
+            _check_scope(statement, bucket, is_like_minio)
     if kind is not Kind.BUCKET:
         _check_sids(statements)
     return Policy(statements, frozenset(key for one in statements for key in one.keys))
@@ -250,22 +251,43 @@ def _check_sids(statements: tuple[Statement, ...]) -> None:
 
 
 def parse_new_policy(
-    text: str, kind: Kind, bucket: str = "", *, repeats_sids: bool = False
+    text: str,
+    kind: Kind,
+    bucket: str = "",
+    *,
+    repeats_sids: bool = False,
+    is_like_minio: bool = False,
+    size_bytes_max: int = POLICY_BYTES_MAX,
 ) -> Policy:
     """Return the policy in a new document; see `parse_policy`.
 
     Args:
         repeats_sids: whether all nodes can read a bucket policy that repeats a Sid, as S3 allows.
+        is_like_minio: also refuses misspelled actions, as AWS does only in a bucket's policy.
 
     Raises:
-        PolicyError: the policy is invalid, or depends on an unsupported condition key.
+        PolicyError: the policy is invalid or too large, or depends on an unsupported condition key.
     """
-    policy = parse_policy(text, kind, bucket)
+    if normalized_size(text) > size_bytes_max:
+        raise PolicyError(
+            f"Normalized policy document exceeds the maximum allowed size of "
+            f"{size_bytes_max} bytes."
+        )
+    policy = parse_policy(text, kind, bucket, is_like_minio=is_like_minio)
+    if is_like_minio:
+        for statement in policy.statements:
+            for action in statement.actions.globs:
+                check_action(action.text)
     if not repeats_sids:
         _check_sids(policy.statements)
     if policy.unknown_keys:
         raise PolicyError(f"Policy has an invalid condition key: {min(policy.unknown_keys)}")
     return policy
+
+
+def normalized_size(text: str) -> int:
+    """Return a document's size in bytes, in compact ASCII; raises PolicyError."""
+    return len(json.dumps(_load(text), separators=(",", ":")))
 
 
 def decode_json(data: bytes) -> str:
@@ -316,7 +338,7 @@ def _check_fields(
         raise PolicyError(f"Missing required field {missing}")
 
 
-def _statement(fields: object, kind: Kind, bucket: str, has_variables: bool) -> Statement:
+def _statement(fields: object, kind: Kind, has_variables: bool) -> Statement:
     if not isinstance(fields, dict):
         raise PolicyError("Invalid policy syntax.")
     _check_fields(fields, _STATEMENT_FIELDS, ("Effect",))
@@ -329,8 +351,6 @@ def _statement(fields: object, kind: Kind, bucket: str, has_variables: bool) -> 
     principals = _principals(fields, kind, denies)
     actions = _patterns(fields, "Action", has_variables=False)
     resources = _resources(fields, kind, has_variables)
-    if bucket:
-        _check_scope(actions, resources, bucket)
     conditions = tuple(parse_conditions(fields.get("Condition", {}), has_variables=has_variables))
     statement = Statement(sid, denies, principals, actions, resources, conditions)
     services = SERVICES if actions.negated else services_of(actions.globs)
@@ -386,16 +406,17 @@ def _patterns(fields: dict[str, object], name: str, *, has_variables: bool) -> P
     return Patterns(globs, chosen != name)
 
 
-def _check_scope(actions: Patterns, resources: Patterns, bucket: str) -> None:
+def _check_scope(statement: Statement, bucket: str, is_like_minio: bool) -> None:
     """Check that a bucket's policy only applies to this bucket and to actions of S3."""
-    if not all(map(actions_like, actions.globs)):
+    actions, resources = statement.actions, statement.resources
+    levels = [levels_of(glob, is_like_minio=is_like_minio) for glob in actions.globs]
+    if not all(levels):
         raise PolicyError("Policy has invalid action")
     if not all(_may_be_in(glob, bucket) for glob in resources.globs):
         raise PolicyError("Policy has invalid resource")
     if actions.negated or resources.negated:
         return
-    levels = {ALL_ACTIONS[name] for glob in actions.globs for name in actions_like(glob)}
-    for level in levels:
+    for level in set[str]().union(*levels):
         if any(_may_be(glob, level) for glob in resources.globs):
             return
     raise PolicyError("Action does not apply to any resource(s) in statement")

@@ -8,6 +8,7 @@ from fnmatch import fnmatchcase
 from typing import Any, Final
 
 from storage.s3.policy.error import PolicyError
+from storage.s3.policy.spelling import check_action
 
 _S3: Final = "arn:aws:s3:::"
 _ALL_OBJECTS: Final = re.compile(r"(arn:aws:s3:::[^/]+)/\*")
@@ -32,9 +33,14 @@ def translate_policy(document: dict[str, Any]) -> str:
     """Return a document with its statements about S3 and about administration.
 
     Raises:
-        PolicyError: it does not have the structure of a policy. The caller validates the rest.
+        PolicyError: it does not have the structure of a policy, or has a misspelled action. The
+            caller validates the rest.
     """
     try:
+        for statement in as_list(document["Statement"]):
+            for name in ("Action", "NotAction"):
+                for action in as_list(statement.get(name) or []):
+                    check_action(action, exact_case=True)
         statements = [
             translated
             for statement in as_list(document["Statement"])

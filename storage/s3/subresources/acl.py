@@ -11,7 +11,7 @@ from storage.s3.access.acl import ACL, Acl, format_acl
 from storage.s3.access.acl_request import acl_of_headers, acl_of_xml, acl_to_xml
 from storage.s3.access.decision import Ownership
 from storage.s3.access.gate import bucket_acl, object_acl, ownership_of
-from storage.s3.access.granting import Granting, block_of, refuse_public
+from storage.s3.access.granting import IGNORES_ACLS, Granting, block_of, refuse_public
 from storage.s3.access.owner import canonical_id, display_name
 from storage.s3.attributes.versions import asked_version, version_headers
 from storage.s3.documents import parse_document, read_body
@@ -92,6 +92,7 @@ class Acls:
 
         Raises:
             S3Error: AccessControlListNotSupported if the bucket does not use lists,
+                NotImplemented if it ignores them and the list is not the default one,
                 MissingSecurityHeader if there is no list, UnexpectedContent if there are two, or an
                 error in the list.
         """
@@ -102,9 +103,17 @@ class Acls:
             raise S3Error("UnexpectedContent")
         if acl is None and not body:
             raise S3Error("MissingSecurityHeader", MissingHeaderName="x-amz-acl")
-        if ownership_of(container, self._settings) is Ownership.ENFORCED:
+        is_disabled = ownership_of(container, self._settings) is Ownership.ENFORCED
+        if is_disabled and not container.values.get(IGNORES_ACLS):
             raise S3Error("AccessControlListNotSupported")
-        return acl or acl_of_xml(parse_document(body, _ROOT), owner)
+        acl = acl or acl_of_xml(parse_document(body, _ROOT), owner)
+        if is_disabled and not acl.is_default:
+            raise S3Error(
+                "NotImplemented",
+                "This bucket ignores ACLs. Use a bucket policy, or set its object ownership to "
+                "ObjectWriter.",
+            )
+        return acl
 
 
 def _names(request: Request) -> dict[str, str]:

@@ -31,6 +31,7 @@ class BucketPolicies:
         self._configurations = services.configurations
         self._engine = services.engine
         self._publisher = Publisher(services.engine, services.configurations)
+        self._is_like_minio = services.settings.minio_compatibility
         self._size_bytes_max = services.settings.document_bytes_max
 
     def handlers(self) -> Mapping[str, Handler]:
@@ -54,8 +55,13 @@ class BucketPolicies:
         data = await read_body(request, self._size_bytes_max)
         try:
             text = decode_json(data)
-            repeats = self._engine.features.is_active(REPEATED_SIDS)
-            policy = parse_new_policy(text, Kind.BUCKET, request.bucket, repeats_sids=repeats)
+            policy = parse_new_policy(
+                text,
+                Kind.BUCKET,
+                request.bucket,
+                repeats_sids=self._engine.features.is_active(REPEATED_SIDS),
+                is_like_minio=self._is_like_minio,
+            )
         except UnicodeDecodeError:
             raise S3Error("MalformedPolicy") from None
         except PolicyError as error:

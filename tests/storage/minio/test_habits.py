@@ -58,7 +58,8 @@ async def test_cors_origins_limit_buckets_without_rules(is_on, origin):
 
 
 async def test_small_chunks(root, is_on):
-    await root.call("PutBucketAcl", Bucket="photos", ACL="public-read-write")
+    public = policy("Allow", "s3:PutObject", "arn:aws:s3:::photos/*", Principal="*")
+    await root.call("PutBucketPolicy", Bucket="photos", Policy=public)
     headers = {
         "x-amz-content-sha256": "STREAMING-UNSIGNED-PAYLOAD-TRAILER",
         "x-amz-decoded-content-length": "2",

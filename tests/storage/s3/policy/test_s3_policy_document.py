@@ -10,7 +10,15 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from storage.s3.policy import ANONYMOUS, Kind, PolicyError, Question, Verdict, parse_policy
+from storage.s3.policy import (
+    ANONYMOUS,
+    Kind,
+    PolicyError,
+    Question,
+    Verdict,
+    parse_new_policy,
+    parse_policy,
+)
 from tests.storage.s3.policy.policy_samples import (
     ANN,
     BOB,
@@ -27,7 +35,7 @@ INVALID_JSON = "This policy contains invalid Json"
 
 def message_of(text: str, kind: Kind = Kind.BUCKET) -> str:
     with pytest.raises(PolicyError) as caught:
-        parse_policy(text, kind, "photos")
+        parse_new_policy(text, kind, "photos")
     return str(caught.value)
 
 
