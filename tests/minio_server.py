@@ -15,7 +15,7 @@ import requests
 from botocore.config import Config
 
 from benchmarks.load import HOST
-from benchmarks.peers.stores import run_minio
+from benchmarks.peers.stores import SECRET, USER, run_minio
 from tests.cloud.running_cloud import wait_for
 
 PREFIX = Path(__file__).parents[1] / "build" / "minio"
@@ -49,13 +49,17 @@ class Minio:
 
 
 @contextmanager
-def minio_server(folder: Path) -> Iterator[Minio]:
+def minio_server(folder: Path, root: tuple[str, str] = (USER, SECRET)) -> Iterator[Minio]:
     """Run MinIO in a new folder, with a key for server-side encryption."""
     if not (PREFIX / "bin" / "minio").exists():
         pytest.skip("MinIO is not installed; see tools/long/minio.sh")
     folder.mkdir()
-    kms = {"MINIO_KMS_SECRET_KEY": f"key:{b64encode(os.urandom(32)).decode()}"}
-    with run_minio(folder, PREFIX, kms) as root:
-        url = f"http://{HOST}:{root.port}"
+    variables = {
+        "MINIO_ROOT_USER": root[0],
+        "MINIO_ROOT_PASSWORD": root[1],
+        "MINIO_KMS_SECRET_KEY": f"key:{b64encode(os.urandom(32)).decode()}",
+    }
+    with run_minio(folder, PREFIX, variables) as signer:
+        url = f"http://{HOST}:{signer.port}"
         wait_for(lambda: requests.get(f"{url}/minio/health/cluster", timeout=60).ok)
-        yield Minio(url, root.access_key, root.secret, folder)
+        yield Minio(url, *root, folder)
