@@ -14,6 +14,7 @@ from typing import Any, Final, NamedTuple
 
 from atoll.invariant import invariant
 from native._kernels import ffi, lib
+from native.store import StalledRead
 
 HEAD_BYTES_MAX: Final = lib.FRONT_HEAD_BYTES_MAX
 HEADERS_MAX: Final = lib.FRONT_HEADERS_MAX
@@ -124,12 +125,10 @@ class NativeGrant(_Struct):
 
 
 class Rest(NamedTuple):
-    """The part of a body that the front could not read, and the object's record as msgpack."""
+    """The part of a body that the front could not read, and the grant for it."""
 
     grant: NativeGrant
-    record: bytes
-    start: int
-    stop: int
+    read: StalledRead
 
 
 class _Client:
@@ -280,7 +279,8 @@ class Front:
         invariant(self.state(socket) == State.STALLED, "only a stalled body has a rest")
         rest: Any = ffi.new("struct front_rest *")
         lib.front_client_rest(self._clients[socket].pointer, rest)
-        return Rest(self._grants[rest.grant], _bytes(rest.record), rest.start, rest.stop)
+        read = StalledRead(rest.read, _bytes(rest.record), rest.start, rest.stop)
+        return Rest(self._grants[rest.grant], read)
 
     def recall(self, socket: int) -> int:
         """Have a connection returned after its current response; return its `State`."""

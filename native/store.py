@@ -129,6 +129,25 @@ class Channel:
         return -1 if self.pointer == ffi.NULL else lib.store_channel_messages(self.pointer)
 
 
+class StalledRead(NamedTuple):
+    """A read that has failed within its body. It is valid until its owner closes it.
+
+    Attributes:
+        pointer: the `struct store_read *`.
+        record: the object's, as msgpack.
+        start: the first byte that it has not returned.
+    """
+
+    pointer: Any
+    record: bytes
+    start: int
+    stop: int
+
+    def manifest(self) -> bytes:
+        """Return the manifest of a multipart object; it is empty for any other."""
+        return _bytes(lib.store_manifest(self.pointer))
+
+
 class Reader:
     """Owns the state of native reads in one process. Only `fetch` may be called from a thread.
 
@@ -215,6 +234,17 @@ class Reader:
         """Let the read of a payload continue."""
         lib.store_end_fetch(self.handle, payload)
 
+    def continue_read(self, read: StalledRead) -> tuple[Status, bytes]:
+        """Return a status, and the next piece if that is `READY`; see `store_continue`."""
+        piece: Any = ffi.new("struct store_text *")
+        status = Status(lib.store_continue(read.pointer, piece))
+        lib.store_flush(self.handle)
+        return status, _bytes(piece) if status is Status.READY else b""
+
     def trim(self) -> None:
         """Return the buffers to the system that were not used since the last call."""
         lib.store_trim(self.handle)
+
+
+def _bytes(text: Any) -> bytes:
+    return bytes(ffi.buffer(text.data, text.size))

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import AsyncGenerator
-from contextlib import aclosing, suppress
+from contextlib import aclosing, nullcontext, suppress
 from typing import Any, Final, cast
 
 import trio
@@ -18,8 +18,14 @@ from atoll.gil import yielding
 from atoll.ticking import rest
 from atoll.world.real import discount_read_ahead
 from native.connection import NativeTls
-from native.store import Reader, Ring, Table
+from native.store import Reader, Ring, StalledRead, Status, Table
 from storage.model.container import ContainerRecord
+from storage.model.errors import (
+    ContainerMissingError,
+    ObjectMissingError,
+    PayloadLostError,
+    UnavailableError,
+)
 from storage.model.mutation import MarkDamaged, MarkFragmentDamaged
 from storage.model.object import POLICY_SIZE_BYTES, decode_object
 from storage.model.path import NAME_HASH_SIZE_BYTES
@@ -27,7 +33,9 @@ from storage.model.seal import unpack_body
 from storage.node.native_devices import NativeDevices
 from storage.node.node import Node
 from storage.node.read_channels import ReadChannels
+from storage.proxy.engine import OpenedPayload
 from storage.proxy.payloads.copying import REPORT_DEADLINE_S
+from storage.proxy.payloads.reading import InlinePayload
 from storage.replica import reads
 from storage.replica.interface import ReplicaFailedError
 from storage.replica.local import LocalReplica
@@ -35,6 +43,8 @@ from storage.writer.client import CommitUnknownError, DeviceUnavailableError
 
 HASHES: Final = 256**NAME_HASH_SIZE_BYTES
 TRIM_INTERVAL_S: Final = 30.0
+LAST_SOURCE_DEADLINE_S: Final = 30.0
+"""How long a download waits for a piece that only C's open files can still supply."""
 THREADS_MAX: Final = 256
 """One for each payload that C can have open. C limits how many of them wait for one disk."""
 
@@ -65,6 +75,7 @@ class NativeReads:
         self._epoch = -1
         self._probing: set[int] = set()
         self._is_reporting = False
+        self._attention = trio.lowlevel.ParkingLot()
         self.handle = self._reader.handle
         self.channels = ReadChannels(world, node.peers, self._reader, tls)
         self._devices = NativeDevices(node, self._reader, self.channels)
@@ -94,6 +105,7 @@ class NativeReads:
             while True:
                 await trio.lowlevel.wait_readable(self._cluster.attention)
                 os.eventfd_read(self._cluster.attention)
+                self._attention.unpark_all()
                 self.refresh()
                 if self._cluster.has_broken_channel:
                     self.channels.close_ended()
@@ -166,16 +178,47 @@ class NativeReads:
         self._is_reporting = damage.is_found = False
 
     async def resume(
-        self, container: ContainerRecord, packed: bytes, start: int, stop: int
+        self, container: ContainerRecord, read: StalledRead
     ) -> AsyncGenerator[bytes | memoryview]:
         """Yield the rest of a body that C could not finish. It raises what `Payload.read` does.
 
-        Args:
-            packed: the object's record, from `struct store_record`.
+        The engine opens the payload again, on any device. If that fails, C's files are the last
+        source: they are still open, even if the object was deleted or replaced meanwhile.
         """
-        record = decode_object(b"", unpack_body(packed))
-        async with self._node.store.open(container, record) as payload:
-            pieces = cast(AsyncGenerator[bytes | memoryview], payload.read(start, stop))
-            async with aclosing(pieces):
-                async for piece in pieces:
-                    yield piece
+        position = read.start
+        try:
+            async with self._reopen(container, read) as payload:
+                rest = cast(AsyncGenerator[bytes | memoryview], payload.read(position, read.stop))
+                async with aclosing(rest):
+                    async for piece in rest:
+                        position += len(piece)
+                        yield piece
+        except (ContainerMissingError, ObjectMissingError, PayloadLostError, UnavailableError):
+            native_position = read.start
+            while position < read.stop:
+                if not (piece := await self._continue(read)):
+                    raise
+                unsent = piece[position - native_position :]
+                native_position += len(piece)
+                if unsent:
+                    position = native_position
+                    yield unsent
+
+    def _reopen(self, container: ContainerRecord, read: StalledRead) -> OpenedPayload:
+        store, record = self._node.store, decode_object(b"", unpack_body(read.record))
+        if manifest := read.manifest():  # the stored one ends with its object, but the parts stay
+            stored = nullcontext(InlinePayload(manifest))
+            return store.composites.open(record, stored, store.keys.unseal)
+        return store.open(container, record)
+
+    async def _continue(self, read: StalledRead) -> bytes:
+        """Return the next piece from C, however late it is; nothing if there will be none."""
+        with trio.move_on_after(LAST_SOURCE_DEADLINE_S):
+            await trio.lowlevel.checkpoint()
+            while True:
+                self.refresh()
+                status, piece = self._reader.continue_read(read)
+                if status is not Status.WAITING:
+                    return piece
+                await self._attention.park()
+        return b""

@@ -243,7 +243,7 @@ void front_client_rest(const struct front_client *client, struct front_rest *res
     const struct exchange *exchange = &client->exchange;
     struct selection selection = exchange->response.selection;
     *rest = (struct front_rest){exchange->grant, {exchange->record->packed.data, exchange->record->packed.size},
-                                selection.start + exchange->queued_bytes, selection.stop};
+                                exchange->read, selection.start + exchange->queued_bytes, selection.stop};
 }
 
 int front_recall(struct front_client *client)

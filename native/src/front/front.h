@@ -14,6 +14,7 @@
 
 struct connection;
 struct store;
+struct store_read;
 struct front;
 struct front_client;
 
@@ -105,10 +106,11 @@ struct front_shared {
     uint64_t outcomes[FRONT_OUTCOMES];
 };
 
-/* The part of a body that is left. The texts stay valid until front_release. */
+/* The part of a body that is left. The pointers stay valid until front_release. */
 struct front_rest {
     struct front_grant *grant;
     struct text record; /* as msgpack */
+    struct store_read *read; /* which still has its files open */
     uint64_t start, stop;
 };
 

@@ -6,7 +6,7 @@
 #include "system/clock.h"
 
 enum {
-    /* Python has to open the payload anew, which fails if the object was replaced meanwhile. */
+    /* Within a body, giving up wastes what was read ahead, and Python has to open the payload anew. */
     STREAMING_PATIENCE_US_MIN = 1000 * 1000,
     ONLY_COPY_PATIENCE_US = 30 * 1000 * 1000
 };

@@ -7,6 +7,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "store/cluster.h"
 #include "store/server.h"
 #include "store/state.h"
 
@@ -91,7 +92,9 @@ void *store_poll(struct store *store)
             if (!read->deadline_us)
                 continue;
             read->deadline_us = 0; /* each wait has a time limit of its own */
-            return read->owner;
+            if (read->owner)
+                return read->owner;
+            cluster_call_python(store->cluster);
         }
     }
     store->has_polled = 0;

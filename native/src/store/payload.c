@@ -69,7 +69,7 @@ static int queue_fetch(struct store_payload *payload, uint64_t offset, uint64_t 
     for (size_t i = 0; i < PAYLOADS_MAX; i++)
         fetches += pool->payloads[i].is_fetching && pool->payloads[i].device == payload->device;
     payload->fetch_repeats = offset == payload->fetch_offset ? payload->fetch_repeats + 1 : 1;
-    if (fetches >= FETCHES_MAX || payload->fetch_repeats > FETCH_REPEATS_MAX)
+    if (!payload->has_delivered && (fetches >= FETCHES_MAX || payload->fetch_repeats > FETCH_REPEATS_MAX))
         return STORE_COLD;
     payload->fetch_offset = offset;
     payload->fetch_size = size;
@@ -115,7 +115,9 @@ static int read_image(struct store_payload *payload, uint64_t at, size_t size, u
     long before = page_cache_input();
     int error = page_cache_read(payload->descriptor, data, size, offset, 0);
     payload->pool->cluster->read_ahead += page_cache_input() - before;
-    if (error == EOPNOTSUPP && was_fetched(payload, offset, size))
+    /* If memory is so short that fetched pages never stay, the only way to go on is to wait here. */
+    int is_starved = error == EAGAIN && payload->has_delivered && payload->fetch_repeats >= FETCH_REPEATS_MAX;
+    if ((error == EOPNOTSUPP || is_starved) && was_fetched(payload, offset, size))
         error = page_cache_read(payload->descriptor, data, size, offset, 1);
     if (error == EAGAIN || error == EOPNOTSUPP)
         return queue_fetch(payload, offset, min_size(FETCH_BYTES, payload->place.image_bytes - at));
@@ -274,6 +276,7 @@ int payload_read(struct store_payload *payload, uint64_t offset, size_t size, ui
         status = read_blocks(payload, offset, size, data, sums);
     if (!status)
         measure(payload);
+    payload->has_delivered |= !status;
     if (status != STORE_WAITING)
         payload->failure = status;
     return status;

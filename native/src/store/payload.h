@@ -26,6 +26,7 @@ struct store_payload {
     struct place place;
     char path[STORE_FOLDER_BYTES + 64];
     int descriptor, stage, failure;
+    int has_delivered; /* then it is never declined as cold: its file may be deleted by now */
     const uint8_t *whole; /* verified, in the buffer */
 
     int is_fetching, is_closed, fetch_repeats, fetch_failure;

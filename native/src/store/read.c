@@ -67,6 +67,19 @@ int store_next(struct store_read *read, struct store_text *piece)
     return conclude(read, status);
 }
 
+int store_continue(struct store_read *read, struct store_text *piece)
+{
+    read->owner = NULL;
+    if (read->failure == STORE_LATE)
+        read->failure = 0;
+    return store_next(read, piece);
+}
+
+struct store_text store_manifest(const struct store_read *read)
+{
+    return (struct store_text){read->content.stored_manifest, read->content.stored_size};
+}
+
 void store_close(struct store_read *read)
 {
     struct store *store = read->store;

@@ -7,7 +7,7 @@
 struct store_read {
     struct store *store;
     struct store_read *next_free;
-    void *owner;
+    void *owner;    /* NULL once Python continues it */
     int trims_left; /* until its buffer is returned to the system */
     int failure, has_bytes;
     int64_t deadline_us; /* 0 unless it is waiting */

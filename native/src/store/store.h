@@ -88,6 +88,15 @@ void store_select(struct store_read *read, uint64_t start, uint64_t stop);
  */
 int store_next(struct store_read *read, struct store_text *piece);
 
+/*
+ * Like store_next, for Python, which calls it if it cannot open the rest of a body itself. The read
+ * waits again for a device that was late, and from now on signals `attention` (see setup.h).
+ */
+int store_continue(struct store_read *read, struct store_text *piece);
+
+/* Returns the verified manifest of a read that has returned a piece; it is empty for a plain object. */
+struct store_text store_manifest(const struct store_read *read);
+
 /* Ends a read, in any state. */
 void store_close(struct store_read *read);
 

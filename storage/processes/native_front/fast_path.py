@@ -17,6 +17,7 @@ from atoll.invariant import invariant
 from atoll.ticking import note_activity
 from native.front import HEADERS_MAX, Front, State
 from native.https import HttpsTransport
+from native.store import StalledRead
 from storage.model.container import ContainerRecord
 from storage.processes.native_front.table import NativeGrants
 
@@ -32,7 +33,7 @@ class Reader(Protocol):
         """Bring the native store's view of rings and devices up to date."""
 
     def resume(
-        self, container: ContainerRecord, record: bytes, start: int, stop: int
+        self, container: ContainerRecord, read: StalledRead
     ) -> AsyncGenerator[bytes | memoryview]:
         """Yield the bytes of an object that the native store has failed to read."""
 
@@ -128,11 +129,11 @@ class _Loan:
             await self._returned.wait()
         if self._front.state(self._socket) != State.STALLED:
             return
-        grant, record, start, stop = self._front.rest(self._socket)
-        reading = self._reader.resume(self._grants.container_of(grant), record, start, stop)
+        grant, read = self._front.rest(self._socket)
+        reading = self._reader.resume(self._grants.container_of(grant), read)
         async with aclosing(reading) as pieces:
             async for piece in pieces:
-                fits = len(piece) <= stop - start - self._resumed_bytes
+                fits = len(piece) <= read.stop - read.start - self._resumed_bytes
                 invariant(fits, "a body is not longer than its head declares")
                 await send([piece])
                 self._resumed_bytes += len(piece)

@@ -16,7 +16,7 @@ from atoll.node_tls import NodesSettings, with_node_certificate
 from atoll.roles import RoleContext
 from atoll.world import real_world
 from native._kernels import ffi, lib
-from native.store import Status, Traffic
+from native.store import StalledRead, Status, Traffic
 from storage.data_folder import StorageFolder
 from storage.device.lmdb_index import LmdbIndex
 from storage.model.seal import unpack_body
@@ -67,13 +67,13 @@ class NativeRead:
         fields = [*((one, len(one) - 1) for one in buffers), container.policy]
         member.refresh()
         pointer = ffi.new("struct store_name *", fields)
-        self._read = lib.store_lookup(member.native.handle, pointer, self._owner)
-        assert self._read != ffi.NULL
+        self.pointer = lib.store_lookup(member.native.handle, pointer, self._owner)
+        assert self.pointer != ffi.NULL
 
     async def _call(self, function, result):
         while True:
             self._member.refresh()
-            status = Status(function(self._read, result))
+            status = Status(function(self.pointer, result))
             lib.store_flush(self._member.native.handle)
             if status is not Status.WAITING:
                 break
@@ -93,7 +93,8 @@ class NativeRead:
 
     def select(self, start=0, stop=None):
         self._member.refresh()
-        lib.store_select(self._read, start, self.fields.size_bytes if stop is None else stop)
+        self._stop = self.fields.size_bytes if stop is None else stop
+        lib.store_select(self.pointer, start, self._stop)
 
     async def piece(self):
         piece = ffi.new("struct store_text *")
@@ -111,8 +112,12 @@ class NativeRead:
             raise DeclinedError(error.status, bytes(data)) from None
         return bytes(data)
 
+    def resume(self, container, start):
+        read = StalledRead(self.pointer, self.packed, start, self._stop)
+        return self._member.native.resume(container, read)
+
     def close(self):
-        lib.store_close(self._read)
+        lib.store_close(self.pointer)
         lib.store_flush(self._member.native.handle)
 
 

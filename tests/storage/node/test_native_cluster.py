@@ -276,7 +276,7 @@ async def test_python_takes_over_from_a_damaged_device(members, policy):
             await read.rest()
         sent = declined.value.data
         assert (declined.value.status, len(sent)) == (Status.DAMAGED, 2 * MIB if fragments else MIB)
-        pieces = reader.native.resume(stored.bucket, read.packed, len(sent), 4 * MIB)
+        pieces = read.resume(stored.bucket, len(sent))
         assert sent + b"".join([bytes(one) async for one in pieces]) == stored.data
 
 

@@ -314,7 +314,8 @@ async def test_python_resumes_a_body(member, bucket):
     await member.put(bucket, "name", data := data_of(2 * MIB))
     with member.open(bucket, "name") as read:
         await read.record()
-        pieces = member.native.resume(bucket, read.packed, 70000, MIB)
+        read.select(70000, MIB)
+        pieces = read.resume(bucket, 70000)
         assert b"".join([bytes(one) async for one in pieces]) == data[70000:MIB]
 
 
