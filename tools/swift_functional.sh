@@ -3,6 +3,7 @@
 #
 #   tools/swift_functional.sh                                   all of them
 #   tools/swift_functional.sh test/functional/test_tempurl.py   some
+#   ATOLL_NATIVE_READS=false tools/swift_functional.sh          without the native front
 #
 # The tests come from the sdist of the `swift` that the environment has, fetched from PyPI once,
 # with an environment of their own in build/swift-functional. Fails when a test fails that
@@ -51,6 +52,8 @@ umask 077
 cat > "$data/atoll.toml" <<TOML
 [placement]
 policies = ["gold=1", "silver=1"]
+[s3]
+native_reads = ${ATOLL_NATIVE_READS:-true}
 [swift]
 storage_domains = ["example.com"]
 service_prefix = "SERVICE"
@@ -94,6 +97,11 @@ for test in "$@"; do  # each by itself, for some leave their names' alphabet to 
         "$test") >> "$work/report" 2>&1 || true
     echo "${test##*/}: $(tail -n 1 "$work/report" | tr -d =)"
 done
+# The native front serves no request of Swift. This shows that it was offered them, and why it declined.
+"$python" -c 'import http.client, sys
+cloud = http.client.HTTPConnection("127.0.0.1", int(sys.argv[1]), timeout=30)
+cloud.request("GET", "/-/metrics")
+print(cloud.getresponse().read().decode())' "$port" | grep ^atoll_native_reads_total || true
 
 # A line of the known ones is a test, or all that begins with it, and why.
 awk '

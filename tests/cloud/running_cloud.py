@@ -36,6 +36,8 @@ from tests.schedule import wait_for_compiler
 ATOLL = [sys.executable, "-c", "from atoll.cli import main; main()"]
 STORE = ("--services", "storage")
 """Flags of a cloud that makes no networks and servers on this host, as only a sandbox may."""
+NATIVE_READS = os.environ.get("ATOLL_NATIVE_READS")
+"""If set, the value of `s3.native_reads` for every cloud whose test does not choose one."""
 PATIENCE_S = 30.0
 LOOK_S, LOOK_S_MAX = 0.01, 0.1
 """Between two looks at what is waited for: each takes the processor from what is to happen."""
@@ -163,6 +165,8 @@ class RunningCloud:
         is_plain = {"--services", "--registry"}.isdisjoint(flags)
         services = STORE if is_plain else ()
         is_usual = not self.prefix and self.program is ATOLL and "--registry" not in flags
+        if NATIVE_READS and self.program is ATOLL:
+            flags = ("--set", f"s3.native_reads={NATIVE_READS}", *flags)
         program = WITH_FORKS + [str(forks())] if is_usual and self.is_forked else self.program
         command = [*self.prefix, *program, "up", "--listen", f"{self.host}:0", *services, *flags]
         with self._errors.open("ab") as errors:
