@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from functools import partial
-from itertools import chain
 
 from starlette.requests import Request
 
@@ -34,6 +33,7 @@ from identity.api import (
     versions,
 )
 from identity.api.answers import QUERY_STYLE
+from identity.api.deletions import enforcing
 from identity.api.permissions import PERMISSIONS
 from identity.bootstrap import first_passwords, region
 from identity.credentials.callers import caller_of_bearer
@@ -72,7 +72,7 @@ _SUBJECTS = (
     consumers,
     followers,
 )
-ROUTES = tuple(chain.from_iterable(subject.ROUTES for subject in _SUBJECTS))
+ROUTES = tuple(enforcing(route) for subject in _SUBJECTS for route in subject.ROUTES)
 
 
 @asynccontextmanager

@@ -67,6 +67,7 @@ class Authenticator(Transactions):
         self._publishing = trio.Lock()
         self._published = 0
         self._requested = 0
+        self._enforced_revision: int | None = None
 
     async def publish(self) -> None:
         """Update the roster from the tables. Concurrent callers share one update."""
@@ -88,8 +89,23 @@ class Authenticator(Transactions):
         absent = rights - self._present(rights)
         await self.publish()
         created = {name for name in self._present(absent) if name.startswith(_CREDENTIALS)}
-        if self.lease_notice is not None and rights != created:
+        if rights != created:
+            await self._outlast_grants()
+
+    async def enforce_changes(self) -> None:
+        """Return once all changes that are committed by now apply, also to the store's grants.
+
+        Whoever made a change may still be waiting for that, or may have been cut off.
+        """
+        await self.publish()
+        if self.roster.revision() != self._enforced_revision:
+            await self._outlast_grants()
+
+    async def _outlast_grants(self) -> None:
+        revision = self.roster.revision()
+        if self.lease_notice is not None:
             await self.lease_notice.run_out()
+        self._enforced_revision = revision
 
     def _present(self, names: Collection[str]) -> set[str]:
         with self.roster.view() as view:
