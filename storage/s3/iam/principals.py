@@ -135,21 +135,27 @@ class Principals:
             self._directories.engine, token, wall_s(self._clock)
         ):
             return None
-        if SIGNER in session.context:
-            signer_id, fingerprint = session.context[SIGNER]
-            signer = await self.find(signer_id)
-            if signer is None or tokens.fingerprint(signer.secret) != fingerprint:
-                return None
-            if not _could_begin(signer, session):
-                return None
+        if SIGNER not in session.context:
+            return await self._open(tokens, session, access_key, token)
+        signer_id, fingerprint = session.context[SIGNER]
+        signer = await self.find(signer_id)
+        if signer is None or tokens.fingerprint(signer.secret) != fingerprint:
+            return None
+        if not _could_begin(signer, session):
+            return None
+        return _ending_with(await self._open(tokens, session, access_key, token), signer)
+
+    async def _open(
+        self, tokens: SessionTokens, session: Session, access_key: str, token: str
+    ) -> AccessKey | None:
         snapshot = await self._directories.leased(session.account)
         if parent_key(session):  # not cached: its rights do not depend on the directory
             parent = await self.other_keys.find(parent_key(session))
             if parent is None or parent.identity.user != session.name:
                 return None
-            return self._of_session(
-                snapshot, tokens, session, access_key, _federated(parent, session)
-            )
+            owner = _federated(parent, session)
+            key = self._of_session(snapshot, tokens, session, access_key, owner)
+            return _ending_with(key, parent)
         known = snapshot.bearers.get(token)
         if known is not None:
             return known
@@ -295,6 +301,13 @@ def _of_role(snapshot: Snapshot, account: str, shown: str, role: Role, title: st
         id=f"{role.id}:{title}",
         tags=role.tags,
     )
+
+
+def _ending_with(key: AccessKey | None, other: AccessKey) -> AccessKey | None:
+    """Return a session's key that expires no later than a key on which the session depends."""
+    if key is None or key.identity.expires_s <= other.identity.expires_s:
+        return key
+    return key._replace(identity=key.identity._replace(expires_s=other.identity.expires_s))
 
 
 def _federated(user: AccessKey, session: Session) -> AccessKey:
