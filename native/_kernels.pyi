@@ -54,6 +54,7 @@ class _Library:
 
     FRONT_HEAD_BYTES_MAX: int
     FRONT_HEADERS_MAX: int
+    FRONT_TENANTS_MAX: int
     FRONT_BOUNDS: int
     FRONT_SERVED: int
     FRONT_RESUMED: int

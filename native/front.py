@@ -18,6 +18,7 @@ from native.store import StalledRead
 
 HEAD_BYTES_MAX: Final = lib.FRONT_HEAD_BYTES_MAX
 HEADERS_MAX: Final = lib.FRONT_HEADERS_MAX
+TENANTS_MAX: Final = lib.FRONT_TENANTS_MAX
 SPARE_CLIENTS_MAX: Final = 256
 METHODS: Final = ("GET", "HEAD")
 STATUSES: Final = (200, 206, 304)
@@ -251,14 +252,15 @@ class Front:
         self._drain_log()
         return True
 
-    def turn(self, interrupt: int, is_closing: bool) -> list[int]:
+    def turn(self, interrupt: int, is_closing: bool, rivals: int) -> list[int]:
         """Serve for a short time; return the connections that the front has stopped using.
 
         Args:
             interrupt: a descriptor that ends its waits for more requests; with -1 it never waits.
             is_closing: whether to decline new requests.
+            rivals: for how many tenants the caller works itself.
         """
-        self._shared.is_closing = is_closing
+        self._shared.is_closing, self._shared.rivals = is_closing, rivals
         lib.front_turn(self._pointer, interrupt)
         self._drain_log()
         returned = []

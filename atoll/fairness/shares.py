@@ -33,6 +33,10 @@ class Shares(Generic[T]):
         self._limits: dict[str, int] = {}
         self._urgent_in_row = 0
 
+    def holder_count(self) -> int:
+        """Return how many tenants hold slots."""
+        return len(self._held)
+
     def restrict(self, tenants: Collection[str], slots: int) -> None:
         """Limit only these tenants to some slots, or to as many as another tenant now holds."""
         others = [held for tenant, held in self._held.items() if tenant not in tenants]

@@ -137,6 +137,10 @@ class Admission:
         _ticket.set(ticket)
         return ticket
 
+    def tenant_count(self) -> int:
+        """Return how many tenants hold slots. Requests that did not have to wait count as one."""
+        return self._shares.holder_count()
+
     def try_enter(self, ticket: Ticket, body_bytes: int | None) -> bool:
         """Take the slots for a request if that needs no wait; `leave` returns them.
 

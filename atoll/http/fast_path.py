@@ -1,10 +1,10 @@
 """The interface of a fast path: code that answers some reads in place of the application.
 
 When a connection without a request in progress receives a GET or HEAD, the server offers the bytes
-to the fast path. If that accepts, it keeps the connection until a request comes that it does not
-serve. The server still owns the connection, and enforces its timeouts. A fast path counts and logs
-its own responses. It takes no slots of `atoll.http.admission`, so it must bound its own share of
-the process's time.
+to the fast path. That may answer them at once, or keep the connection until a request comes that it
+does not serve. The server still owns the connection, and enforces its timeouts. A fast path counts
+and logs its own responses. It takes no slots of `atoll.http.admission`, so it must bound its own
+share of the process's time, and divide that fairly between tenants.
 """
 
 from __future__ import annotations
@@ -64,6 +64,16 @@ class Takeover(Protocol):
         """Stop using the connection at once."""
 
 
+class Load(Protocol):
+    """What a fast path must know about its server."""
+
+    def is_closing(self) -> bool:
+        """Tell whether the fast path must leave all new requests to the server."""
+
+    def tenant_count(self) -> int:
+        """Return for how many tenants the application works."""
+
+
 class FastPath(Protocol):
     """Answers some of a server's requests."""
 
@@ -71,12 +81,11 @@ class FastPath(Protocol):
     def secure(self) -> Secure | None:
         """The handshake for new connections; None without TLS. It cannot use the server's TLS."""
 
-    async def run(self, limits: Limits, is_closing: Callable[[], bool]) -> None:
+    async def run(self, limits: Limits, load: Load) -> None:
         """Serve the connections that it has, until cancelled.
 
         Args:
             limits: it leaves requests that exceed them to the server.
-            is_closing: while this returns true, it leaves all new requests to the server.
         """
 
     def offer(self, transport: Transport, address: str, received: bytes) -> Takeover | None:

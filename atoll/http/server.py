@@ -147,7 +147,7 @@ class _Server:
             if self._service.admission is not None:
                 sweeping.start_soon(self._service.admission.run)
             if (fast_path := self._service.fast_path) is not None:
-                sweeping.start_soon(fast_path.run, self._service.limits, self._service.is_closing)
+                sweeping.start_soon(fast_path.run, self._service.limits, self._service)
             async with trio.open_nursery() as connections:
                 async with trio.open_nursery() as accepting:
                     for listener in sockets:

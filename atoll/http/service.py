@@ -78,6 +78,10 @@ class Service:
         """Tell whether connections must close after their current request."""
         return self.stopping or self.waiting > 0
 
+    def tenant_count(self) -> int:
+        """Return for how many tenants the application works, as far as that is known."""
+        return 0 if self.admission is None else self.admission.tenant_count()
+
     def stop(self) -> None:
         """Let every connection close after its current request."""
         self.stopping = True

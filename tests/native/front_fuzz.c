@@ -38,9 +38,9 @@ int fake_clock_gettime(clockid_t clock, struct timespec *now)
 
 static struct front_grant grants[] = {
     {GRANT("public"), .host = LITERAL("host"), .prefix = LITERAL("open/"), .may_read_versions = 1, .is_versioned = 1},
-    {GRANT("public"), .host = LITERAL("public.host"), .prefix = LITERAL("open/"), .is_virtual_host = 1,
+    {GRANT("public"), .host = LITERAL("public.host"), .prefix = LITERAL("open/"), .is_virtual_host = 1, .tenant = 1,
      .headers = LITERAL("Vary: Origin\r\n")},
-    {GRANT("private"), .host = LITERAL("host"), .credential = CREDENTIAL, .may_read_versions = 1},
+    {GRANT("private"), .host = LITERAL("host"), .credential = CREDENTIAL, .may_read_versions = 1, .tenant = 255},
     {GRANT("private"), .host = LITERAL("session"), .credential = CREDENTIAL, .token = LITERAL("TO/KEN+=")},
     {GRANT("forbidden"), .host = LITERAL("host"), .needs_tls = 1},
     {GRANT("v1"), .host = LITERAL("host")},
@@ -237,6 +237,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     int options = data[0];
     clock_us = 0;
     settings.logs_json = (options & LOGS_JSON) != 0;
+    shared.rivals = data[1] / 64;
     store.fails = options & FAILS, store.waits = options & WAITS, store.choices = data[2];
     run.sent = make_record((struct text){(char *)data + OPTION_BYTES, size - OPTION_BYTES}, SIZES[data[1] % COUNT(SIZES)]);
     run.received = NULL, run.received_size = run.log_lines = 0;

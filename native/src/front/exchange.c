@@ -3,6 +3,10 @@
 #include "front/report.h"
 #include "system/clock.h"
 
+/* A tenant may hold this many times the reads that are still free, so it never takes the last ones. */
+enum { READS_PER_FREE_MAX = 3 };
+
+_Static_assert(FRONT_TENANTS_MAX == UINT8_MAX + 1, "every number of a tenant is valid");
 _Static_assert(FRONT_STORE + STORE_STATUS_COUNT <= FRONT_OUTCOMES, "every outcome has a counter");
 
 void exchange_open(struct exchange *exchange, struct service *service, void *owner, struct text address)
@@ -22,6 +26,8 @@ static void close_read(struct exchange *exchange)
         store_close(exchange->read);
         exchange->read = NULL;
         exchange->grant->users--;
+        exchange->service->reads--;
+        exchange->service->tenant_reads[exchange->tenant]--;
     }
 }
 
@@ -118,8 +124,11 @@ static int start(struct exchange *exchange)
 
     struct store_name name = {for_store(grant->account), for_store(grant->bucket), for_store(grant->container_id),
                               for_store(object), version, grant->policy};
-    if (!(exchange->read = store_lookup(service->store, &name, exchange->owner)))
+    if (service->tenant_reads[grant->tenant] >= READS_PER_FREE_MAX * (STORE_READS_MAX - service->reads) ||
+        !(exchange->read = store_lookup(service->store, &name, exchange->owner)))
         return FRONT_BUSY;
+    service->reads++;
+    service->tenant_reads[exchange->tenant = grant->tenant]++;
     (exchange->grant = grant)->users++;
     exchange->record = NULL;
     exchange->has_begun = 0;

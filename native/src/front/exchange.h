@@ -13,6 +13,7 @@ struct service {
     struct store *store;
     struct grants grants;
     uint32_t last_id;
+    uint32_t reads, tenant_reads[FRONT_TENANTS_MAX]; /* that are open */
 };
 
 struct exchange {
@@ -20,6 +21,7 @@ struct exchange {
     void *owner; /* what store_poll returns for it */
     enum front_state state;
     int is_recalled;
+    uint8_t tenant; /* of its latest request; that of the next is unknown until it is parsed */
 
     /* The request in progress, if `read` is not NULL. */
     struct store_read *read;

@@ -1,6 +1,7 @@
 /*
- * See front.h. This file schedules the lent connections: those that can go on wait in one queue, and
- * take one bounded step each, in turn. So neither a large body nor a pipeline delays the others.
+ * See front.h. This file schedules the lent connections. Those that can go on wait in their tenant's queue,
+ * and the tenants take one bounded step each, in turn. So neither a large body, nor a pipeline, nor a crowd
+ * of connections delays another tenant.
  */
 #define _GNU_SOURCE
 #include <poll.h>
@@ -15,23 +16,29 @@
 #include "system/clock.h"
 
 enum {
-    TURN_US = 1000,
+    SLICE_US = 200,      /* how often it looks for other work, its own and Python's */
     IDLE_TURN_US = 4000, /* a pass of Python's event loop costs as much as several requests */
+    WARY_TURN_US = 600,  /* the limit while Python has requests in progress */
+    IDLE_PASS_US_MAX = 500,
     SHARE_US_MAX = 10000,
     PAUSE_US_MAX = 250, /* about what a busy client on the same network needs to send its next request */
     EVENTS_MAX = 64
 };
 
-TAILQ_HEAD(queue, front_client);
+struct queue {
+    TAILQ_HEAD(, front_client) clients;
+    TAILQ_ENTRY(queue) link;
+};
 
 struct front {
     struct service service;
     int epoll;
     int wakeup; /* an eventfd, which keeps `epoll` readable while clients are ready */
-    struct queue ready, returned;
-    size_t ready_count;
+    struct queue ready[FRONT_TENANTS_MAX], returned;
+    TAILQ_HEAD(, queue) tenants; /* the queues in `ready` that are not empty; the first has its turn next */
+    size_t ready_count, tenant_count;
     int64_t turn_ended_us;
-    int was_undisturbed; /* whether the last turn used all its time, and Python had no work at its end */
+    int64_t undisturbed_us; /* the last turn's length, if Python had no work at its end; otherwise 0 */
 };
 
 struct front_client {
@@ -42,16 +49,30 @@ struct front_client {
     struct exchange exchange;
 };
 
-/* Puts a client at the end of a queue; with NULL, it only leaves its queue. */
+/* Puts a client at the end of a queue, or with NULL in none. The tenant of the queue that it leaves goes last. */
 static void move(struct front_client *client, struct queue *queue)
 {
     struct front *front = client->front;
-    if (client->queue)
-        TAILQ_REMOVE(client->queue, client, link);
-    front->ready_count -= client->queue == &front->ready;
-    front->ready_count += queue == &front->ready;
+    struct queue *left = client->queue;
+    if (left)
+        TAILQ_REMOVE(&left->clients, client, link);
+    if (left && left != &front->returned) {
+        front->ready_count--;
+        TAILQ_REMOVE(&front->tenants, left, link);
+        if (TAILQ_EMPTY(&left->clients))
+            front->tenant_count--;
+        else
+            TAILQ_INSERT_TAIL(&front->tenants, left, link);
+    }
+    if (queue && queue != &front->returned) {
+        front->ready_count++;
+        if (TAILQ_EMPTY(&queue->clients)) {
+            front->tenant_count++;
+            TAILQ_INSERT_TAIL(&front->tenants, queue, link);
+        }
+    }
     if ((client->queue = queue))
-        TAILQ_INSERT_TAIL(queue, client, link);
+        TAILQ_INSERT_TAIL(&queue->clients, client, link);
 }
 
 static int watch(struct front *front, int descriptor, uint32_t events, void *owner)
@@ -67,8 +88,10 @@ struct front *front_new(const struct front_settings *settings, struct front_shar
     front->service.settings = settings;
     front->service.shared = shared;
     front->service.store = store;
-    TAILQ_INIT(&front->ready);
-    TAILQ_INIT(&front->returned);
+    for (size_t i = 0; i < FRONT_TENANTS_MAX; i++)
+        TAILQ_INIT(&front->ready[i].clients);
+    TAILQ_INIT(&front->returned.clients);
+    TAILQ_INIT(&front->tenants);
     front->epoll = epoll_create1(EPOLL_CLOEXEC);
     front->wakeup = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     if (front->epoll >= 0 && front->wakeup >= 0 && watch(front, front->wakeup, EPOLLIN | EPOLLET, NULL) &&
@@ -111,7 +134,7 @@ static int is_lent(const struct front_client *client)
 static void make_ready(struct front_client *client)
 {
     if (is_lent(client) && !client->queue)
-        move(client, &client->front->ready);
+        move(client, &client->front->ready[client->exchange.tenant]);
 }
 
 static void collect_events(struct front *front)
@@ -132,18 +155,21 @@ static void collect_events(struct front *front)
     }
 }
 
-/* Steps each client that is ready now. Returns 0 if the time or the log's room ran out. */
-static int serve_ready(struct front *front, int64_t stop_us)
+/* Takes as many steps as clients are ready now, within a slice. Returns 0 if the log's room ran out. */
+static int serve_ready(struct front *front)
 {
     struct front_shared *shared = front->service.shared;
+    int64_t stop_us = now_us() + SLICE_US;
     for (size_t left = front->ready_count; left; left--) {
         if (sizeof shared->log - shared->log_bytes < LOG_LINE_BYTES_MAX)
             return 0;
-        struct front_client *client = TAILQ_FIRST(&front->ready);
+        struct front_client *client = TAILQ_FIRST(&TAILQ_FIRST(&front->tenants)->clients);
         int can_go_on = exchange_step(&client->exchange);
-        move(client, !is_lent(client) ? &front->returned : can_go_on ? &front->ready : NULL);
+        move(client, is_lent(client) ? NULL : &front->returned);
+        if (can_go_on)
+            make_ready(client);
         if (now_us() >= stop_us)
-            return 0;
+            break;
     }
     return 1;
 }
@@ -163,31 +189,39 @@ static void request_turn(struct front *front)
         eventfd_write(front->wakeup, 1); /* each write is an edge, and the count cannot overflow in practice */
 }
 
+/* How long the front may keep Python waiting: as long as Python has just run, or less if that has more tenants. */
+static int64_t share_us(const struct front *front, int64_t away_us)
+{
+    int64_t ours = (int64_t)front->tenant_count, theirs = front->service.shared->rivals;
+    int64_t share = ours < theirs ? away_us * ours / theirs : away_us;
+    return !ours ? 0 : share < SLICE_US ? SLICE_US : share > SHARE_US_MAX ? SHARE_US_MAX : share;
+}
+
 void front_turn(struct front *front, int interrupt)
 {
-    /* The front may insist on as much time as Python has just had, so under load each gets half. */
-    int64_t started_us = now_us(), away_us = started_us - front->turn_ended_us;
-    int64_t share_us = away_us < TURN_US ? TURN_US : away_us > SHARE_US_MAX ? SHARE_US_MAX : away_us;
-    /* Python may have tasks that `interrupt` does not show, so a long turn needs signs that it is idle. */
-    int64_t offered_us = front->was_undisturbed && away_us < TURN_US / 2 ? IDLE_TURN_US : TURN_US;
-    int64_t stop_us = started_us + (share_us > offered_us ? share_us : offered_us), elapsed_us;
+    int64_t started_us = now_us(), away_us = started_us - front->turn_ended_us, elapsed_us;
+    /* Python may have tasks that `interrupt` does not show, so turns grow only while it seems idle. */
+    int64_t offered_us = SLICE_US + (away_us < IDLE_PASS_US_MAX ? 2 * front->undisturbed_us : 0);
+    int64_t limit_us = front->service.shared->rivals ? WARY_TURN_US : IDLE_TURN_US;
+    offered_us = offered_us < limit_us ? offered_us : limit_us;
     for (int may_go_on = 1; may_go_on;) {
         collect_events(front);
-        may_go_on = serve_ready(front, stop_us) && TAILQ_EMPTY(&front->returned);
+        may_go_on = serve_ready(front) && TAILQ_EMPTY(&front->returned.clients);
         store_flush(front->service.store);
         elapsed_us = now_us() - started_us;
-        if (may_go_on && !(front->ready_count && elapsed_us < share_us))
+        if (may_go_on && elapsed_us >= share_us(front, away_us))
             may_go_on = elapsed_us < offered_us && await_work(front, interrupt);
     }
     request_turn(front);
-    front->was_undisturbed = interrupt >= 0 && elapsed_us >= offered_us && TAILQ_EMPTY(&front->returned) &&
-                             !poll(&(struct pollfd){interrupt, POLLIN, 0}, 1, 0);
+    int is_undisturbed = interrupt >= 0 && TAILQ_EMPTY(&front->returned.clients) &&
+                         !poll(&(struct pollfd){interrupt, POLLIN, 0}, 1, 0);
+    front->undisturbed_us = is_undisturbed ? elapsed_us : 0;
     front->turn_ended_us = now_us();
 }
 
 int front_next_returned(struct front *front)
 {
-    struct front_client *client = TAILQ_FIRST(&front->returned);
+    struct front_client *client = TAILQ_FIRST(&front->returned.clients);
     if (!client)
         return -1;
     move(client, NULL);

@@ -22,6 +22,7 @@ enum {
     FRONT_HEAD_BYTES_MAX = 8192,
     FRONT_HEADERS_MAX = 56,
     FRONT_GRANTS_MAX = 256,
+    FRONT_TENANTS_MAX = 256,
     FRONT_KEY_BYTES = 32,
     FRONT_NAME_BYTES_MAX = 1024, /* of a process, a user or a client's address, as they are logged */
     FRONT_BOUNDS = 15,
@@ -41,7 +42,7 @@ enum front_outcome {
     FRONT_SIGNATURE,
     FRONT_NO_GRANT,
     FRONT_CLOSING, /* the server wants connections to end */
-    FRONT_BUSY,    /* the store has too many open reads */
+    FRONT_BUSY,    /* the store, or the tenant, has too many open reads */
     FRONT_METADATA,
     FRONT_CONDITION,
     FRONT_STORE
@@ -77,6 +78,7 @@ struct front_grant {
     struct text headers; /* lines for every response */
     uint8_t signing_key[FRONT_KEY_BYTES];
     uint32_t policy;
+    uint8_t tenant; /* grants with the same number have one share of the front */
     int is_virtual_host, needs_tls, is_versioned, may_read_versions;
     int64_t expires_us; /* by CLOCK_MONOTONIC; Python may change it between calls */
 
@@ -101,6 +103,7 @@ struct front_settings {
 /* What Python reads and writes between calls. It must outlive the front. */
 struct front_shared {
     int is_closing;   /* set by Python: decline all requests */
+    uint32_t rivals;  /* set by Python: for how many tenants it works itself */
     size_t log_bytes; /* Python takes the lines and clears this, after any call that may serve */
     char log[65536];
     uint64_t outcomes[FRONT_OUTCOMES];
@@ -123,7 +126,7 @@ void front_free(struct front *front);
 int front_epoll(const struct front *front);
 
 /*
- * Serves for up to a millisecond; for a few if the caller seems idle, or has itself been busy for so long.
+ * Serves for a fraction of a millisecond; for a few if the caller seems idle, or has itself been busy so long.
  * It may wait briefly for more requests, until `interrupt` is readable; with -1 it never waits.
  */
 void front_turn(struct front *front, int interrupt);

@@ -11,7 +11,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-enum { STORE_ID_BYTES = 12, STORE_PAIRS_MAX = 64 };
+enum { STORE_ID_BYTES = 12, STORE_PAIRS_MAX = 64, STORE_READS_MAX = 128 };
 
 /* Other nodes receive these numbers; see wire.h. */
 enum store_status {

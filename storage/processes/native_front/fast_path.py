@@ -10,7 +10,7 @@ import trio
 
 from atoll.event_loop import has_scheduled_tasks, loop_descriptor
 from atoll.http import Limits
-from atoll.http.fast_path import Handback, Progress
+from atoll.http.fast_path import Handback, Load, Progress
 from atoll.http.response import Parts
 from atoll.http.transport import Secure, Transport
 from atoll.invariant import invariant
@@ -54,15 +54,15 @@ class NativeFastPath:
         self._front = front
         self._reader = reader
         self._grants = grants
-        self._is_closing: Callable[[], bool] = lambda: True
+        self._load: Load | None = None
         self._waiting: dict[int, trio.Event] = {}
         # By descriptor, so that it also follows a client that connects anew for each request.
         self._declines: dict[int, int] = {}
 
-    async def run(self, limits: Limits, is_closing: Callable[[], bool]) -> None:
+    async def run(self, limits: Limits, load: Load) -> None:
         """Give the front a turn whenever it has work. On cancel: its connections stand still."""
         front, interrupt = self._front, loop_descriptor()
-        self._is_closing = is_closing
+        self._load = load
         if limits.header_count_max >= HEADERS_MAX:
             # A head that is within the smallest of these limits is within all of them.
             lines = limits.request_line_bytes_max, limits.header_line_bytes_max
@@ -71,7 +71,8 @@ class NativeFastPath:
             await trio.lowlevel.wait_readable(front.descriptor)
             self._reader.refresh()
             served = front.served
-            for socket in front.turn(-1 if has_scheduled_tasks() else interrupt, is_closing()):
+            descriptor = -1 if has_scheduled_tasks() else interrupt
+            for socket in front.turn(descriptor, load.is_closing(), load.tenant_count()):
                 self._waiting[socket].set()
             if front.served != served:
                 note_activity()
@@ -86,7 +87,8 @@ class NativeFastPath:
             return None
         tls = transport.pointer if isinstance(transport, HttpsTransport) else None
         self._reader.refresh()
-        if not self._front.lend(socket, tls, address, received, self._is_closing()):
+        is_closing = self._load is None or self._load.is_closing()
+        if not self._front.lend(socket, tls, address, received, is_closing):
             return None
         note_activity()
         returned = self._waiting[socket] = trio.Event()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from native.front import Front, NativeGrant, Tally, header_lines, json_string
+from native.front import TENANTS_MAX, Front, NativeGrant, Tally, header_lines, json_string
 from storage.model.container import ContainerRecord
 from storage.s3.access.grant import Grant, GrantUse
 
@@ -14,19 +14,30 @@ class NativeGrants:
         self._front = front
         self._installed: dict[Grant, NativeGrant] = {}
         # This also has removed grants, until their last responses have been collected.
-        self._containers: dict[NativeGrant, ContainerRecord] = {}
+        self._grants: dict[NativeGrant, Grant] = {}
+        self._tenant_numbers: dict[str, int] = {}
 
     def install(self, grant: Grant, expires_s: float) -> bool:
         """Add a grant, or extend one that is installed; return False if it cannot be served."""
         native = self._installed.get(grant)
         if native is None:
-            native = _to_native(grant)
+            number = self._number_of(grant.tenant)
+            if number is None:
+                return False
+            native = _to_native(grant, number)
             if not self._front.add_grant(native):
                 return False
             self._installed[grant] = native
-            self._containers[native] = grant.container
+            self._grants[native] = grant
         native.extend(expires_s)
         return True
+
+    def _number_of(self, tenant: str) -> int | None:
+        """Return the number by which the front knows a tenant; None if all are in use."""
+        numbers = self._tenant_numbers
+        if tenant not in numbers and len(numbers) < TENANTS_MAX:
+            numbers[tenant] = min(set(range(TENANTS_MAX)).difference(numbers.values()))
+        return numbers.get(tenant)
 
     def remove(self, grant: Grant) -> None:
         """End a grant at once, if it is installed. Responses that have begun may finish."""
@@ -40,23 +51,25 @@ class NativeGrants:
 
     def container_of(self, native: NativeGrant) -> ContainerRecord:
         """Return the bucket of a grant that is in use."""
-        return self._containers[native]
+        return self._grants[native].container
 
     def collect(self) -> list[tuple[ContainerRecord, Tally]]:
         """Return what was served from each bucket since the last call. Call this regularly."""
         served = [
-            (container, tally)
-            for native, container in self._containers.items()
+            (grant.container, tally)
+            for native, grant in self._grants.items()
             for tally in native.take_tallies()
         ]
         installed = set(self._installed.values())
-        for native in list(self._containers):
+        for native in list(self._grants):
             if native not in installed and self._front.forget_grant(native):
-                del self._containers[native]
+                del self._grants[native]
+        numbers = self._tenant_numbers
+        self._tenant_numbers = {one.tenant: numbers[one.tenant] for one in self._grants.values()}
         return served
 
 
-def _to_native(grant: Grant) -> NativeGrant:
+def _to_native(grant: Grant, tenant: int) -> NativeGrant:
     container = grant.container
     return NativeGrant(
         grant.signing_key,
@@ -67,6 +80,7 @@ def _to_native(grant: Grant) -> NativeGrant:
         bucket=container.name.encode(),
         container_id=container.id,
         policy=container.policy,
+        tenant=tenant,
         prefix=grant.prefix.encode(),
         user=json_string(grant.user),
         headers=header_lines(grant.headers),

@@ -35,6 +35,7 @@ class Grant:
         prefix: what the decoded names of the objects begin with.
         may_read_versions: whether it also covers requests with the parameter versionId.
         user: the caller's name in the access log; empty for anonymous callers.
+        tenant: the account whose share of the worker the requests use; see `atoll.fairness`.
         headers: what the bucket's configuration adds to every response, before Content-Length.
     """
 
@@ -49,6 +50,7 @@ class Grant:
     prefix: str
     may_read_versions: bool
     user: str
+    tenant: str
     headers: tuple[tuple[bytes, bytes], ...] = ()
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from atoll.aws.sigv4 import Credential, signing_key
+from atoll.fairness.shares import NO_TENANT
 from atoll.world import wall_s
 from storage.auth.keys import AccessKey
 from storage.model.container import UNSURE, ContainerRecord
@@ -144,6 +145,7 @@ class GrantRules:
             prefix=prefix,
             may_read_versions=allowed_prefix(versions, keys, length) == length,
             user="" if key is None else key.identity.user,
+            tenant=NO_TENANT if key is None else key.identity.account,
             headers=(VARY,) if has_cors else (),
         )
 

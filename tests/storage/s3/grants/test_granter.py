@@ -5,7 +5,9 @@ import json
 import pytest
 import trio
 
+from atoll.fairness.shares import NO_TENANT
 from atoll.features import FixedFeatures
+from atoll.world import wall_s
 from storage.auth.access_keys import AccessKeys
 from storage.auth.chain import SeveralKeys
 from storage.model.container import Move, Stage
@@ -16,9 +18,19 @@ from storage.replica.page_cache import HITS_UNTIL_WARM
 from storage.s3.cors import VARY
 from storage.s3.grants import granter
 from storage.s3.grants.rules import GrantRules
+from storage.s3.iam.principals import session_of_key
+from storage.s3.iam.tokens import SIGNER
 from storage.s3.settings import S3Settings
 from tests.storage.s3.grants.grant_harness import open_worker
-from tests.storage.s3.iam.iam_harness import advance, iam_of, make_user, policy, s3_of, trust
+from tests.storage.s3.iam.iam_harness import (
+    SessionClient,
+    advance,
+    iam_of,
+    make_user,
+    policy,
+    s3_of,
+    trust,
+)
 from tests.storage.s3.s3_harness import USERS, Client
 
 OBJECTS = "arn:aws:s3:::bucket/*"
@@ -164,10 +176,45 @@ async def test_a_grant_ends_with_its_session(autojump_clock, worker, owner):
     assert (await worker.read_often(session))[-1].token == session.token.encode()
     key = await worker.s3.app.services.sessions.open(session.access_key, session.token)
     clock = worker.s3.memory.world.clock
-    advance(worker.s3, key.identity.expires_s - clock.wall_ns() / 1e9 - 0.3)
+    advance(worker.s3, key.identity.expires_s - clock.wall_ns() / 1e9 - 0.28)
     assert await worker.read(session)
-    await trio.sleep(0.301)
+    await trio.sleep(0.281)
     assert worker.table.find(session.access_key, "bucket", "a/x") is None
+
+
+@pytest.mark.parametrize("link", ["parent", "signer"])
+async def test_a_grant_ends_with_the_key_that_began_its_session(
+    autojump_clock, worker, owner, monkeypatch, link
+):
+    s3, sessions = worker.s3, worker.s3.app.services.sessions
+    clock, key = s3.memory.world.clock, await sessions.find(owner.access_key)
+    expires_s = int(wall_s(clock)) + 60
+    key = key._replace(identity=key.identity._replace(expires_s=expires_s))
+    if link == "parent":  # a key of an application credential
+        key = key._replace(id="user-of-identity")
+    session = session_of_key(key)._replace(expires_s=expires_s + 900, issued_s=expires_s - 60)
+    tokens = sessions.tokens.current
+    if link == "signer":
+        signer = key.access_key, tokens.fingerprint(key.secret)
+        session = session._replace(context={SIGNER: signer})
+
+    async def find(access_key):
+        return key if access_key == key.access_key and wall_s(clock) < expires_s else None
+
+    monkeypatch.setattr(sessions.other_keys, "find", find)
+    client = SessionClient(s3, *tokens.issue(session))
+    assert (await worker.read_often(client))[-1]
+    advance(s3, expires_s - wall_s(clock) - 0.28)  # between two rounds of renewals
+    assert await worker.read(client)
+    await trio.sleep(0.281)
+    assert worker.table.find(client.access_key, "bucket", "a/x") is None
+
+
+async def test_a_grant_uses_the_share_of_its_callers_account(autojump_clock, worker, owner):
+    await owner.call("PutBucketPolicy", **BUCKET, Policy=PUBLIC)
+    clients = owner, worker.s3.clients["other:admin"], worker.s3.anonymous
+    grants = [(await worker.read_often(client, count=8))[-1] for client in clients]
+    assert [grant.tenant for grant in grants] == ["AUTH_test", "AUTH_other", NO_TENANT]
 
 
 async def test_grants_end_while_the_store_does_not_answer(
