@@ -208,7 +208,9 @@ int exchange_step(struct exchange *exchange)
         int has_input = exchange->wire.input_size ? 1 : wire_receive(&exchange->wire);
         if (has_input < 0)
             exchange->state = FRONT_RETURNED; /* Python will find the end of the stream too */
-        else if (has_input && (reason = start(exchange)))
+        else if (!has_input)
+            return exchange->wire.is_readable;
+        else if ((reason = start(exchange)))
             decline(exchange, reason);
     }
     if (exchange->state == FRONT_READING && (reason = queue_piece(exchange))) {

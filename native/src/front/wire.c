@@ -39,8 +39,7 @@ int wire_receive(struct wire *wire)
         return 0;
     int64_t size = receive_some(wire);
     /* A short read has emptied the socket, so another one would waste a system call. */
-    wire->is_readable = size == sizeof wire->input || (size > 0 && wire->has_hung_up) ||
-                        (wire->tls && connection_has_input(wire->tls));
+    wire->is_readable = size == sizeof wire->input || wire->has_hung_up || (wire->tls && connection_has_input(wire->tls));
     if (size <= 0)
         return (int)size;
     wire->input_size = (size_t)size;
