@@ -1,10 +1,10 @@
 """The interface of a fast path: code that answers some reads in place of the application.
 
 When a connection without a request in progress receives a GET or HEAD, the server offers the bytes
-to the fast path. That may answer them at once, or keep the connection until a request comes that it
-does not serve. The server still owns the connection, and enforces its timeouts. A fast path counts
-and logs its own responses. It takes no slots of `atoll.http.admission`, so it must bound its own
-share of the process's time, and divide that fairly between tenants.
+to the fast path. If that accepts, it keeps the connection until a request comes that it does not
+serve. The server still owns the connection, and enforces its timeouts. A fast path counts and logs
+its own responses. It takes no slots of `atoll.http.admission`, so it must bound its own share of
+the process's time, and divide that fairly between tenants.
 """
 
 from __future__ import annotations
@@ -89,4 +89,4 @@ class FastPath(Protocol):
         """
 
     def offer(self, transport: Transport, address: str, received: bytes) -> Takeover | None:
-        """Take a connection whose output is flushed; return None to leave it untouched."""
+        """Take a connection, but only if its output is flushed; return None to leave it alone."""

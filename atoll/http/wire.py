@@ -138,7 +138,9 @@ class Wire:
                 data = await self._transport.receive(_RECEIVE_BYTES)
                 if not data:
                     break
-                takeover = self._offer(data)
+                takeover = None
+                if self._fast_path is not None and self.idle and data.startswith(_READS):
+                    takeover = self._fast_path.offer(self._transport, self._address, data)
                 if takeover is None:
                     parser.feed(data)
                 elif not await self._await_handback(takeover):
@@ -159,13 +161,6 @@ class Wire:
         if parser.buffered_bytes:
             raise ProtocolError(400, "the request ended within its head")
         return None
-
-    def _offer(self, data: bytes) -> Takeover | None:
-        if self._fast_path is None or not self.idle or not data.startswith(_READS):
-            return None
-        if not self._transport.is_flushed():  # responses must keep their order
-            return None
-        return self._fast_path.offer(self._transport, self._address, data)
 
     async def _await_handback(self, takeover: Takeover) -> bool:
         """Leave the connection to the fast path; return whether more requests may follow."""

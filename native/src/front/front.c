@@ -150,7 +150,8 @@ static void collect_events(struct front *front)
             struct wire *wire = &client->exchange.wire;
             wire->has_hung_up |= (events[i].events & (EPOLLRDHUP | EPOLLHUP | EPOLLERR)) != 0;
             wire->is_readable |= (events[i].events & EPOLLIN) || wire->has_hung_up;
-            make_ready(client);
+            if (wire->is_readable || client->exchange.state != FRONT_IDLE)
+                make_ready(client);
         }
     }
 }
@@ -256,6 +257,7 @@ int front_lend(struct front *front, struct front_client *client, int socket, str
             exchange_close(exchange, 0);
         else if (can_go_on)
             make_ready(client);
+        collect_events(front); /* so does a writable socket, which would cost a pass of Python's event loop */
     }
     store_flush(front->service.store);
     request_turn(front);

@@ -85,6 +85,8 @@ class NativeFastPath:
         if declines > DECLINES_MAX and declines % OFFER_INTERVAL:
             self.skipped += 1
             return None
+        if not transport.is_flushed():  # responses must keep their order
+            return None
         tls = transport.pointer if isinstance(transport, HttpsTransport) else None
         self._reader.refresh()
         is_closing = self._load is None or self._load.is_closing()

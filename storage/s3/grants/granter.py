@@ -59,6 +59,7 @@ class _Holder:
         credit: the renewals that its requests have paid for.
         names: objects that it has read without a grant since the last round.
         grants: those that are installed, with their use when it was last counted.
+        prefixes: of those grants.
         expires_s: when those expire.
         declines: the requests that were declined despite a grant, since the last that was served.
     """
@@ -67,19 +68,16 @@ class _Holder:
     credit: int = 0
     names: list[str] = field(default_factory=list)
     grants: dict[Grant, GrantUse] = field(default_factory=dict)
+    prefixes: tuple[str, ...] = ()
     basis: Basis | None = None
     refused_until_s: float = -math.inf
     expires_s: float = -math.inf
     declines: int = 0
     is_renewing: bool = False
 
-    def covers(self, name: str) -> bool:
-        """Tell whether it has a grant for an object."""
-        return any(name.startswith(grant.prefix) for grant in self.grants)
-
     def needs_grant(self, name: str, now_s: float) -> bool:
         """Tell whether a grant might have helped a request that was answered without one."""
-        if not self.covers(name):
+        if not name.startswith(self.prefixes):
             return now_s >= self.refused_until_s
         if now_s < self.expires_s:
             self.declines += 1
@@ -238,12 +236,13 @@ class Granter:
         names, holder.names = holder.names, []
         for name in names:
             has_capacity = self._installed < GRANTS_MAX and len(holder.grants) < CLIENT_GRANTS_MAX
-            if holder.basis is not None and has_capacity and not holder.covers(name):
+            if holder.basis is not None and has_capacity and not name.startswith(holder.prefixes):
                 grant = rules.decide(client, holder.basis, name)
                 if grant is not None and table.install(grant, holder.expires_s):
                     holder.grants[grant] = GrantUse(0, 0)
+                    holder.prefixes += (grant.prefix,)
                     self._installed += 1
-        if names and not any(map(holder.covers, names)):
+        if names and not any(name.startswith(holder.prefixes) for name in names):
             holder.refused_until_s = self._clock.monotonic_s() + REFUSAL_S
 
     def _collect_use(self, table: GrantTable, holder: _Holder) -> None:
@@ -263,7 +262,7 @@ class Granter:
         for grant in holder.grants:
             table.remove(grant)
         self._installed -= len(holder.grants)
-        holder.grants = {}
+        holder.grants, holder.prefixes = {}, ()
 
     def _dismiss(self, client: Client) -> None:
         holder = self._holders.pop(client)
