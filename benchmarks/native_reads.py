@@ -4,7 +4,8 @@
 - **3 copies** are compared with Garage. Both sides encrypt the traffic between nodes.
 - **2+2** is compared with MinIO. Neither side encrypts the traffic between nodes.
 
-`benchmarks/clusters.py` describes the clusters and their limits. All objects are in the page cache.
+`benchmarks/clusters.py` describes the clusters and their limits. Each round first reads every
+object once, because Atoll's large writes bypass the page cache, and those of its peers do not.
 The suite runs in a sandbox, which needs root.
 """
 

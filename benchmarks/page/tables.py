@@ -23,6 +23,10 @@ class Tables:
         rows = self.results[suite].rows if suite in self.results else []
         return [row for row in rows if row["name"].startswith(start)]
 
+    def commit(self, suite: str) -> str | None:
+        """Return the commit that a suite measured, if it has run."""
+        return self.results[suite].conditions.commit if suite in self.results else None
+
     def full(self, *suites: str, omit: str = "^$") -> str:
         """Return a table of all rows, except those that match a pattern and miss no target."""
         return self._select(

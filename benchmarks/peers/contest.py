@@ -114,11 +114,20 @@ def filled(
 ) -> Client:
     """Give a store that has just been started the objects that are read."""
     client = Client(signer, folder, processes)
-    once_ready(lambda: exchange(signer.port, signer.head("PUT", f"/{BUCKET}")))
+    once_ready(partial(_create_bucket, signer))
     for size in sizes:
         heads = client.sign("PUT", size.stored_names(), size.size_bytes)
         once_ready(partial(client.send, heads, 4, size.size_bytes))
     return client
+
+
+def _create_bucket(signer: Signer) -> None:
+    """Create the bucket, unless an attempt that seemed to fail has done so."""
+    try:
+        exchange(signer.port, signer.head("PUT", f"/{BUCKET}"))
+    except RefusedRequestError as error:
+        if "BucketAlreadyOwnedByYou" not in str(error):
+            raise
 
 
 def _load(store: str, client: Client, work: Work, turn: int) -> Answered:

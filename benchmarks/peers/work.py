@@ -59,7 +59,7 @@ class Work(NamedTuple):
         """Prepare, run the load that counts under a command such as a profiler, and tidy up."""
         if self.method in ("GET", "HEAD") and self.size.stored:
             heads = client.sign(self.method, self.size.stored_names())
-            client.send(heads, self.connections, duration_s=DURATION_S / 4)  # warms its caches
+            client.send(heads, self.connections)  # brings every object into its caches
             heads *= READS_MAX // len(heads)
             return client.send(heads, self.connections, duration_s=DURATION_S, under=under)
         size_bytes = self.size.size_bytes

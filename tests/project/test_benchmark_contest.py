@@ -42,3 +42,15 @@ def test_a_row_has_no_target_if_a_peer_failed(rows):
 def test_a_failure_of_atoll_ends_the_suite(rows):
     with pytest.raises(RefusedRequestError, match="Atoll failed GET 4 KiB, 1 at once: 503"):
         rows(0, slow=5)
+
+
+def test_a_bucket_may_be_created_by_a_request_that_failed(monkeypatch, tmp_path):
+    """MinIO's cluster can do that while it starts."""
+    errors = ["503 XMinioServerNotInitialized", "409 BucketAlreadyOwnedByYou"]
+
+    def exchange(*_):
+        raise RefusedRequestError(errors.pop(0))
+
+    monkeypatch.setattr(contest, "exchange", exchange)
+    contest.filled(SimpleNamespace(port=0, head=lambda *_: b""), tmp_path, sizes=())
+    assert errors == []
