@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import NamedTuple
+from typing import Final, NamedTuple
 from urllib.parse import quote
 
 from atoll.aws.sigv4 import (
@@ -16,6 +16,8 @@ from atoll.aws.sigv4 import (
     sign,
     string_to_sign,
 )
+
+UNSIGNED_PAYLOAD: Final = "UNSIGNED-PAYLOAD"
 
 
 class Credentials(NamedTuple):
@@ -64,7 +66,7 @@ class Signer:
             headers: values by lower-case name. Each character stands for one byte, as in Latin-1.
             content_sha256: the body's hash in hexadecimal, or "UNSIGNED-PAYLOAD".
         """
-        timestamp = f"{datetime.fromtimestamp(now_s, UTC):%Y%m%dT%H%M%SZ}"
+        timestamp = _timestamp(now_s)
         sent = {**headers, "x-amz-content-sha256": content_sha256, "x-amz-date": timestamp}
         if self.token:
             sent["x-amz-security-token"] = self.token
@@ -76,15 +78,39 @@ class Signer:
         names = b";".join(sorted(values))
         path, _, query = target.encode("latin-1").partition(b"?")
         canonical = canonical_request(method, path, query, values, names, content_sha256.encode())
-        date = timestamp[:8]
-        scope = f"{date}/{self.region}/{self.service}/{TERMINATOR}"
-        credential = Credential(
-            self.access_key, scope.encode(), date.encode(), self.region, self.service
-        )
-        text = string_to_sign(timestamp.encode(), credential, canonical)
         sent["authorization"] = (
-            f"{ALGORITHM.decode()} Credential={self.access_key}/{scope}, "
+            f"{ALGORITHM.decode()} Credential={self.access_key}/{self._scope(timestamp)}, "
             f"SignedHeaders={names.decode('latin-1')}, "
-            f"Signature={sign(self.secret, credential, text).decode()}"
+            f"Signature={self._signature(timestamp, canonical)}"
         )
         return sent
+
+    def presigned_query(self, path: str, lifetime_s: int, now_s: float) -> str:
+        """Return the query string with which anybody can GET a percent-encoded path."""
+        timestamp = _timestamp(now_s)
+        query = canonical_query(
+            {
+                "X-Amz-Algorithm": ALGORITHM.decode(),
+                "X-Amz-Credential": f"{self.access_key}/{self._scope(timestamp)}",
+                "X-Amz-Date": timestamp,
+                "X-Amz-Expires": str(lifetime_s),
+                "X-Amz-SignedHeaders": "host",
+                **({"X-Amz-Security-Token": self.token} if self.token else {}),
+            }
+        )
+        host, payload = {b"host": self.host.encode()}, UNSIGNED_PAYLOAD.encode()
+        canonical = canonical_request("GET", path.encode(), query.encode(), host, b"host", payload)
+        return f"{query}&X-Amz-Signature={self._signature(timestamp, canonical)}"
+
+    def _scope(self, timestamp: str) -> str:
+        return f"{timestamp[:8]}/{self.region}/{self.service}/{TERMINATOR}"
+
+    def _signature(self, timestamp: str, canonical: bytes) -> str:
+        scope, date = self._scope(timestamp).encode(), timestamp[:8].encode()
+        credential = Credential(self.access_key, scope, date, self.region, self.service)
+        text = string_to_sign(timestamp.encode(), credential, canonical)
+        return sign(self.secret, credential, text).decode()
+
+
+def _timestamp(now_s: float) -> str:
+    return f"{datetime.fromtimestamp(now_s, UTC):%Y%m%dT%H%M%SZ}"

@@ -7,6 +7,7 @@ from typing import Final, NamedTuple, Protocol
 from urllib.parse import quote
 
 from storage.access_review.exposure import caveats, public_grants
+from storage.access_review.own_access import is_allowed
 from storage.access_review.simulator import NAME_BYTES_MAX, Simulator, parse_action, parse_context
 from storage.auth.access_keys import AccessKeys
 from storage.auth.key_usage import KeyUsage
@@ -19,6 +20,7 @@ from storage.s3.iam.errors import IamError, invalid
 from storage.s3.iam.store import DirectoryStore
 
 BUCKETS_MAX: Final = 100
+ACTIONS_MAX: Final = 30
 _BUCKET_NAME_BYTES_MAX: Final = 256
 
 
@@ -59,6 +61,7 @@ class AccessReview(NamedTuple):
         """Return the handlers by action."""
         return {
             "GetBucketExposure": self.get_exposure,
+            "GetOwnAccess": self.get_own_access,
             "ListAccountAccessKeys": self.list_keys,
             "SimulateAccess": self.simulate,
         }
@@ -126,6 +129,18 @@ class AccessReview(NamedTuple):
         scope = {"scheme": call.scope.get("scheme")}
         decision = await self.simulator.decide(key, action, resource, scope, context)
         return list(zip(("Allowed", "Reason", "Statement"), decision, strict=True))
+
+    async def get_own_access(self, call: ExtensionCall) -> Fields:
+        """GetOwnAccess: which of some actions the caller may perform. It needs no permission."""
+        actions, path = call.parameters.members("Actions"), call.parameters.get("Resource")
+        if len(actions) > ACTIONS_MAX:
+            raise invalid("Actions", "", f"Member must have length at most {ACTIONS_MAX}")
+        allowed = [
+            action
+            for action in map(parse_action, actions)
+            if await is_allowed(self.simulator, call.key, action, path, call.scope)
+        ]
+        return [("Actions", members(allowed))]
 
     async def get_exposure(self, call: ExtensionCall) -> Fields:
         """GetBucketExposure: what anybody can do. Omits buckets that the caller may not review."""

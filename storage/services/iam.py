@@ -24,22 +24,24 @@ from storage.auth.authenticator import ACCOUNT_PREFIX
 from storage.auth.chain import SeveralKeys
 from storage.auth.keys import AccessKey, Keys, TokenExpiredError
 from storage.auth.users_file import User
+from storage.importer.identities import DENY_ALL
 from storage.proxy.engine import Engine
 from storage.s3.access.global_keys import Situation
 from storage.s3.access.service_access import KeyPrincipal, trusts_service
 from storage.s3.iam.authorization import caller_of_key
 from storage.s3.iam.instance_sessions import record_session
 from storage.s3.iam.model import Directory, Role
-from storage.s3.iam.names import INSTANCE_PROFILE, Arn, read_arn
+from storage.s3.iam.names import INSTANCE_PROFILE, USER_ID, Arn, read_arn
 from storage.s3.iam.principals import Principals, parent_key, session_of_key
 from storage.s3.iam.store import DirectoryStore
-from storage.s3.iam.tokens import ISSUER, Origin, Session
+from storage.s3.iam.tokens import ISSUER, SIGNER, Origin, Session, TokenTooLongError
 from storage.services.answers import answering
 
 GRANT_VERSION: Final = 2
 """A grant's first element has the version and the context, because 0.3.0 skips that element."""
 RECORD_DEADLINE_S = 3.0
 """For recording a guest's session; well below the deadline of its metadata request."""
+SESSIONS_KNOWN_MAX: Final = 1024
 
 log = get_logger()
 
@@ -60,6 +62,14 @@ class Signatory(NamedTuple):
     user: str
     parent_key: str
     principal: KeyPrincipal | None
+
+
+class IamUser(NamedTuple):
+    """An IAM user, with one of the user's access keys."""
+
+    project_id: str
+    name: str
+    key: AccessKey
 
 
 class IamRole(NamedTuple):
@@ -100,6 +110,7 @@ class Iam:
         self._principals = Principals(keys, users, self._directories, secret, world)
         self._region = region
         self._clock = world.clock
+        self._sessions: dict[str, Credentials] = {}
 
     async def find_signatory(self, access_key: str, token: str, scope: Scope) -> Signatory:
         """Return the owner of a key, or of a session if there is a token.
@@ -139,6 +150,47 @@ class Iam:
         if key is None:
             raise UnauthenticatedError(f"There is no access key {access_key[:128]}.")
         return key
+
+    async def find_user(self, access_key: str, deadline_s: float | None = None) -> IamUser | None:
+        """Return the IAM user who has an access key; None if either is disabled or gone."""
+        with answering(deadline_s):
+            key = await self._principals.find(access_key)
+        if key is None or not key.id.startswith(USER_ID):
+            return None
+        if DENY_ALL in (key.identity_policies or ()):  # as `mc admin user disable` leaves it
+            return None
+        name = caller_of_key(key).arn.rpartition("/")[2]
+        return IamUser(key.identity.account.removeprefix(ACCOUNT_PREFIX), name, key)
+
+    def session_of(
+        self, key: AccessKey, expires_s: int, context: Mapping[str, Sequence[str]]
+    ) -> Credentials:
+        """Return a session that has a key's rights, and ends with the key or its secret.
+
+        Sessions are reused, because every worker caches each one that it sees.
+
+        Args:
+            context: condition keys for the session's requests.
+
+        Raises:
+            ForbiddenError: the key's own policy does not fit into a session's token.
+        """
+        tokens = self._principals.tokens.current
+        signer = key.access_key, tokens.fingerprint(key.secret)
+        session = session_of_key(key)._replace(
+            expires_s=expires_s, context={**context, SIGNER: signer}
+        )
+        grant = _grant(session)
+        if grant not in self._sessions:
+            if len(self._sessions) >= SESSIONS_KNOWN_MAX:
+                self._sessions.clear()
+            try:
+                issued = tokens.issue(session._replace(issued_s=int(wall_s(self._clock))))
+            except TokenTooLongError as error:
+                message = f"The policy of the key {key.access_key} is too long for a session."
+                raise ForbiddenError(f"{message} Use a key without its own policy.") from error
+            self._sessions[grant] = Credentials(*issued)
+        return self._sessions[grant]
 
     async def grant_of_key(self, access_key: str) -> str:
         """Return a grant with a key's rights; raises UnauthenticatedError if it is not valid."""

@@ -67,8 +67,8 @@ _IAM: Final = """
     getcontextkeysforprincipalpolicy getcredentialreport getdelegationrequest getgroup
     getgrouppolicy gethumanreadablesummary getinstanceprofile getloginprofile getmfadevice
     getopenidconnectprovider getorganizationsaccessreport getoutboundwebidentityfederationinfo
-    getpolicy getpolicyversion getrole getrolepolicy getsamlprovider getservercertificate
-    getservicelastaccesseddetails getservicelastaccesseddetailswithentities
+    getownaccess getpolicy getpolicyversion getrole getrolepolicy getsamlprovider
+    getservercertificate getservicelastaccesseddetails getservicelastaccesseddetailswithentities
     getservicelinkedroledeletionstatus getsshpublickey getuser getuserpolicy listaccesskeys
     listaccountaccesskeys listaccountaliases listattachedgrouppolicies listattachedrolepolicies
     listattacheduserpolicies listcloudfrontpublickeys listdelegationrequests listentitiesforpolicy
