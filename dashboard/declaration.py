@@ -28,7 +28,7 @@ from dashboard.pages import (
     usage,
     volumes,
 )
-from dashboard.pages.iam import keys, policies
+from dashboard.pages.iam import keys, own_keys, policies
 from dashboard.pages.iam import users as iam_users
 from dashboard.pages.networks import addresses, balancers, networks, reach, rules
 from dashboard.pages.objects import archives, buckets, details, folders, settings, transfers
@@ -50,6 +50,7 @@ from dashboard.settings import DashboardSettings
 from dashboard.store.connections import Store
 from dashboard.tasks import Tasks
 from identity.facade import Identity
+from storage.s3.settings import S3Settings
 
 if TYPE_CHECKING:
     from compute.facade import ConsoleService
@@ -59,7 +60,7 @@ _SUBJECTS = (
     *(listing, new, tabs, consoles, volumes, images),
     *(reach, networks, addresses, rules, balancers),
     *(buckets, settings, folders, details, transfers, archives),
-    *(stacks, usage, keys, iam_users, policies, access),
+    *(stacks, usage, keys, own_keys, iam_users, policies, access),
     *(resources, storage, nodes, hosts, imports, backups, users, audit),
 )
 ROUTES = tuple(chain.from_iterable(subject.ROUTES for subject in _SUBJECTS))
@@ -77,7 +78,7 @@ async def open_dashboard(context: ServiceContext) -> AsyncIterator[Dashboard]:
     added, site = extensions.Extensions(), context.config[DashboardSettings].site_folder
     if site is not None and not site.is_dir():
         raise ConfigError("dashboard", "site_folder", f"{site} is not a folder")
-    store = Store(world, context.urls[STORE], certificate)
+    store = Store(world, context.urls[STORE], certificate, context.config[S3Settings])
     async with aclosing(store), Tasks().running() as tasks:
         yield Dashboard(
             context.operations,
@@ -93,6 +94,7 @@ async def open_dashboard(context: ServiceContext) -> AsyncIterator[Dashboard]:
             tasks,
             context.data.absolute(),
             identity.providers,
+            identity,
         )
 
 

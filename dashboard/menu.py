@@ -31,7 +31,7 @@ MENU: Final = (
     MenuEntry("volume", "volumes", "Volumes", "volume"),
     MenuEntry("image", "images", "Images", "image"),
     MenuEntry("network", "networks", "Networks", "network"),
-    MenuEntry("bucket", "objects", "Objects"),
+    MenuEntry("bucket", "objects", "Buckets"),
     MenuEntry("stack", "stacks", "Stacks", "orchestration"),
     MenuEntry("usage", "usage", "Usage", "metering"),
     MenuEntry("key", "access", "Access"),
@@ -45,15 +45,28 @@ MENU: Final = (
     MenuEntry("clock", "operator/backups", "Off-site backups", "admin", is_operators=True),
     MenuEntry("list", "operator/audit", "Audit", "admin", is_operators=True),
 )
+IAM_MENU: Final = (
+    MenuEntry("overview", "", "Overview"),
+    MenuEntry("bucket", "objects", "Buckets"),
+)
+OWN_KEYS: Final = MenuEntry("key", "own-keys", "Access keys")
+_CLOUD_SERVICES: Final = ("compute", "volume", "image", "network", "orchestration")
+_CLOUD_PAGES: Final = ("operator/users",)
+"""Not in the menu if only the store runs, where "users" are those of IAM."""
+
+
+def is_store_only(services: Operations) -> bool:
+    """Return whether only the object store runs. Pages then speak of S3 instead of OpenStack."""
+    return not any(service in services for service in _CLOUD_SERVICES)
 
 
 def visible_entries(
     places: Sequence[MenuEntry], services: Operations, *, is_operator: bool
 ) -> list[MenuEntry]:
     """Return the menu entries that a user sees."""
-    return [
-        one for one in places if one.service in services and (is_operator or not one.is_operators)
-    ]
+    hidden = _CLOUD_PAGES if is_store_only(services) else ()
+    enabled = (one for one in places if one.service in services and one.path not in hidden)
+    return [one for one in enabled if is_operator or not one.is_operators]
 
 
 def current(places: Sequence[MenuEntry], path: str) -> MenuEntry | None:

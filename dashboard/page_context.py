@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from http import HTTPStatus
 from pathlib import Path
@@ -22,21 +21,25 @@ from atoll.oidc import Providers
 from atoll.web import Call, HttpError
 from atoll.web.operations import Operations
 from atoll.world import World, wall_s
+from dashboard import rollback
 from dashboard.apis import ApiRequest, Query, send
-from dashboard.menu import MenuEntry, current, visible_entries
+from dashboard.menu import IAM_MENU, OWN_KEYS, MenuEntry, current, is_store_only, visible_entries
 from dashboard.rendering import Templates
 from dashboard.session import Session, Sessions
 from dashboard.store.connections import Store
 from dashboard.store.iam import Iam
 from dashboard.store.s3 import Bucket
+from dashboard.store.s3_account import S3Account
 from dashboard.store.swift import Account
 from dashboard.tasks import Tasks
 from dashboard.urls import address, path_of, redirect, root_of
 
 if TYPE_CHECKING:
     from compute.facade import ConsoleService
+    from identity.facade import Identity
 
-UNDO_S: Final = 10.0
+UNDO_S: Final = rollback.UNDO_S
+undoing: Final = rollback.undoing
 PAGES_MAX: Final = 20
 """The most pages of an API listing that are fetched to render one dashboard page."""
 _DONE: Final = "done: "
@@ -89,6 +92,7 @@ class Dashboard:
         stopping: set when the cloud shuts down.
         data: the node's data folder, for the commands that operators see.
         providers: the OpenID Connect providers, whose cached keys it shares with identity.
+        identity: checks the access keys of IAM users; without it, they cannot sign in.
     """
 
     operations: Operations
@@ -104,6 +108,7 @@ class Dashboard:
     tasks: Tasks = field(default_factory=Tasks)
     data: Path = field(default_factory=Path)
     providers: Providers = field(default_factory=dict)
+    identity: Identity | None = None
 
     def store_url(self, request: Request) -> str:
         """Return the store's URL for a browser, which may not reach a container's own address."""
@@ -123,7 +128,11 @@ class Dashboard:
         path, query = path_of(request).lstrip("/"), request.query_params
         has_rights = request.scope["atoll"].get("knows_administrators", True)
         is_operator = bool(session and session.is_admin and has_rights)
-        places = visible_entries(self.places, self.operations, is_operator=is_operator)
+        is_limited = bool(session and session.is_limited)
+        menu = IAM_MENU if is_limited else self.places
+        places = visible_entries(menu, self.operations, is_operator=is_operator)
+        if session and session.has_own_keys:
+            places.append(OWN_KEYS)
         done = self.sessions.reveal(request, query["done"]) if "done" in query else ""
         return {
             "root": root_of(request),
@@ -132,6 +141,8 @@ class Dashboard:
             "query": query,
             "session": session,
             "is_operator": is_operator,
+            "is_limited": is_limited,
+            "is_store_only": is_limited or is_store_only(self.operations),
             "data_folder": str(self.data) if is_operator else "",
             "services": self.operations,
             "store_url": self.store_url(request),
@@ -164,8 +175,9 @@ class PageContext:
 
     @property
     def objects(self) -> Account:
-        """A Swift client for the project's account."""
-        return Account(self.dashboard.store, self.session, self.dashboard.store_url(self.request))
+        """A client for the project's buckets: Swift's, or S3's for an IAM user."""
+        client = S3Account if self.session.is_limited else Account
+        return client(self.dashboard.store, self.session, self.dashboard.store_url(self.request))
 
     @property
     def iam(self) -> Iam:
@@ -190,6 +202,16 @@ class PageContext:
     def has(self, service: str) -> bool:
         """Return whether a service is enabled."""
         return service in self.dashboard.operations
+
+    async def rights(self, path: str, *actions: str) -> Sequence[str]:
+        """Return the S3 actions that a page offers for `bucket/name`, such as "PutObject".
+
+        Only an IAM user's are filtered. This merely hides controls: the store authorizes their use.
+        """
+        allowed = (
+            await optional(self.iam.allowed(path, actions)) if self.session.is_limited else None
+        )
+        return actions if allowed is None else allowed
 
     def text(self, field: str) -> str:
         """Return the value of a form field, or an empty string."""
@@ -316,17 +338,3 @@ async def optional(asking: Awaitable[Any]) -> Any:
             raise
         log.debug("omitting part of a page", reason=str(error))
         return None
-
-
-@asynccontextmanager
-async def undoing(undo: Callable[[], Awaitable[object]]) -> AsyncIterator[None]:
-    """Call `undo` to roll back earlier requests if the block fails or is cancelled."""
-    try:
-        yield
-    except BaseException:
-        with trio.CancelScope(shield=True, deadline=trio.current_time() + UNDO_S):
-            try:
-                await undo()
-            except HttpError as error:  # the original error is more useful to the user
-                log.warning("a partial change could not be rolled back", reason=str(error))
-        raise

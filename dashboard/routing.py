@@ -21,7 +21,7 @@ from atoll.failures import TooLargeError
 from atoll.web import Call, HttpError, Limits, Problem, Route
 from atoll.web.app import read_body
 from atoll.web.route import NORMAL
-from dashboard import live
+from dashboard import iam_sessions, live
 from dashboard.alerts import find_alerts
 from dashboard.csrf import check_origin
 from dashboard.menu import current
@@ -68,6 +68,7 @@ def route(
             return _redirect_to_sign_in(call.request)
         call.request.scope["atoll"]["user"] = session.user  # for the access log
         try:
+            session = await iam_sessions.admit(dashboard, call.request, session, path)
             return await handler(PageContext(dashboard, call, session))
         except HttpError as error:
             if error.status == HTTPStatus.UNAUTHORIZED:  # the token was revoked
@@ -83,15 +84,17 @@ async def serve(
 ) -> Response:
     """Respond to a request for a page: render it, stream its live parts, or handle a form."""
     request, extensions = context.request, context.dashboard.extensions
-    buttons = extensions.actions_on(path)
+    extended = "" if context.session.is_limited else path  # plug-ins expect a user with a token
+    buttons = extensions.actions_on(extended)
     result: View | Response | str = ""
     if request.method == "POST":
-        result = await _act(context, {**extensions.handlers_on(path), **actions})
+        result = await _act(context, {**extensions.handlers_on(extended), **actions})
     elif context.is_following:
         return live.follow(context, partial(_live_parts, context, show))
     if request.method != "POST" or context.errors:
         result = await _with_alerts(context, show)
-        result.variables.update(buttons=buttons, panels=await extensions.panels_on(path, context))
+        panels = await extensions.panels_on(extended, context)
+        result.variables.update(buttons=buttons, panels=panels)
     if isinstance(result, str):
         query = address(**{**context.query, "done": context.seal(result)})
         return redirect(request, path_of(request).lstrip("/") + query)

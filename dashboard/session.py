@@ -14,7 +14,7 @@ from base64 import urlsafe_b64decode, urlsafe_b64encode
 from binascii import Error as Base64Error
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field, replace
 from hmac import compare_digest
 from ipaddress import ip_network
 
@@ -25,11 +25,14 @@ from starlette.responses import Response
 from atoll.cluster_secret import Secret
 from atoll.sealer import Sealer, UnsealError
 from atoll.world import World, wall_s
+from identity.facade.key_logins import KeyLogin, LoginCredentials
 
 COOKIE = "atoll"
 _CONTEXT = "atoll 2026 sessions of the dashboard"
 _HIDDEN = b"in a page: "
 _VERSION = 3
+_VERSION_OF_KEYS = 4
+"""Only the cookies of IAM users have it, so that older releases still read all others."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -37,13 +40,16 @@ class Session:
     """A signed-in user.
 
     Attributes:
-        token: the project-scoped token for all API requests.
+        token: the project-scoped token for all API requests; empty for an IAM user.
         expires_s: the token's expiry, as Unix time.
         user: the user's name.
         project: the current project's name.
         roles: the user's roles in that project.
         regions: the dashboard URL of each region that has one in the catalog.
         browser_key: identifies the browser after a network change; empty without JavaScript.
+        key_login: the login of an IAM user.
+        has_own_keys: whether that user could list their keys at sign-in, for the menu.
+        credentials: that login's credentials for the current request; never in the cookie.
     """
 
     token: str
@@ -56,6 +62,14 @@ class Session:
     regions: Mapping[str, str]
     browser_key: str = ""
     version: int = _VERSION
+    key_login: KeyLogin | None = None
+    has_own_keys: bool | None = None
+    credentials: LoginCredentials | None = field(default=None, repr=False)
+
+    @property
+    def is_limited(self) -> bool:
+        """Whether this is an IAM user, who has only S3 and IAM, and only what policies allow."""
+        return self.key_login is not None
 
     @property
     def is_admin(self) -> bool:
@@ -87,14 +101,20 @@ class Sessions:
             fields = from_json(self._sealer.open_credential(sealed, _browser(request)))
         except (UnsealError, Base64Error, ValueError):
             return None, ""
-        if fields["version"] != _VERSION or fields["expires_s"] <= wall_s(self._clock):
+        is_known = fields["version"] in (_VERSION, _VERSION_OF_KEYS)
+        if not is_known or fields["expires_s"] <= wall_s(self._clock):
             return None, ""
+        if "key_login" in fields:
+            fields["key_login"] = KeyLogin(*fields["key_login"])
         network = fields.pop("network")
         return Session(**fields), network
 
     def write(self, request: Request, response: Response, session: Session) -> None:
         """Set the session cookie. The request's path must be right below the dashboard's root."""
-        fields = {**asdict(session), "network": _network(request)}
+        stored = asdict(replace(session, credentials=None))
+        fields = {name: value for name, value in stored.items() if value is not None}
+        fields["network"] = _network(request)
+        fields["version"] = _VERSION_OF_KEYS if session.is_limited else _VERSION
         sealed = self._sealer.seal(to_json(fields), _browser(request))
         set_cookie(request, response, COOKIE, urlsafe_b64encode(sealed).decode("ascii"))
 

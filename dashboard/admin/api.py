@@ -51,7 +51,7 @@ PERMISSIONS: Final = {
     "admin:list_events": "reader@project",
     "admin:get_safety": "reader",
 }
-_OF_EVENT: Final = ("time", "operation", "target", "user_id", "status")
+_OF_EVENT: Final = ("time", "operation", "target", "user_id", "user_name", "status")
 
 
 class Drain(BaseModel, extra="forbid"):
@@ -221,7 +221,7 @@ async def list_audit(admin: Admin, call: Call[None]) -> ResponseBody:
 async def list_events(admin: Admin, call: Call[None]) -> ResponseBody:
     """List the latest changes that were made with tokens of the caller's project."""
     rows = await admin.audit.find(call.page, call.own_project())
-    events = [{name: one["record"][name] for name in _OF_EVENT} for one in rows.entries]
+    events = [{name: one["record"].get(name, "") for name in _OF_EVENT} for one in rows.entries]
     return {"events": events, "next": call.next_url(rows.next_marker)}
 
 

@@ -12,8 +12,9 @@ from starlette.responses import JSONResponse, Response
 from atoll.web.app import read_body
 from dashboard.confirmations import Deletion
 from dashboard.formatting import called
-from dashboard.page_context import PageContext, Resource, View, optional, undoing
+from dashboard.page_context import PageContext, Resource, View, optional
 from dashboard.pages.objects.transfers import FileInfo
+from dashboard.rollback import undoing
 from dashboard.routing import FORM_BYTES_MAX, TRANSFER, page, route
 from dashboard.uploads import read_json
 

@@ -1,22 +1,27 @@
-"""The overview page: servers, quotas, cost, recent events and client configuration."""
+"""The overview page: servers or buckets, quotas, cost, recent events and client configuration."""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import AsyncIterator
-from itertools import groupby
+from collections.abc import AsyncIterator, Mapping
+from itertools import groupby, islice
 from typing import Final, NamedTuple
 
 from pydantic_core import to_json
 from starlette.responses import Response
 
+from dashboard.events import Event, describe
 from dashboard.formatting import SERVER_STATUSES, State, names, server_state
+from dashboard.menu import is_store_only
 from dashboard.page_context import PageContext, Resource, View, optional
 from dashboard.pages.access import identity_endpoint
+from dashboard.pages.objects.buckets import find_buckets
 from dashboard.pages.usage import find_cost
 from dashboard.responses import HEADERS
 from dashboard.routing import page, route
+from storage.s3.provision_settings import ProvisionSettings
 
+BUCKETS: Final = 10
 EVENTS: Final = 6
 LATEST: Final = 20
 """How many of the most recently changed servers are fetched in detail, whatever their status."""
@@ -36,23 +41,46 @@ class Quota(NamedTuple):
 
 
 async def show_overview(context: PageContext) -> View:
-    """Show the project's servers, quotas, cost, data durability and recent events."""
+    """Show the project's servers or buckets, quotas, cost, data durability and recent events."""
+    listing = None
+    if context.session.is_limited or is_store_only(context.dashboard.operations):
+        listing = await optional(find_buckets(context, BUCKETS))
+    if context.session.is_limited:
+        return View("own-overview.html", listing=listing, listed_max=BUCKETS)
     servers, states, failed = await _servers(context)
     account = await optional(context.objects.about()) or {}
-    events = await optional(context.all("admin", "events", refused="false", limit="100"))
-    runs = groupby(events or (), lambda one: one["operation"])  # such as the parts of one upload
     return View(
         "overview.html",
         account=account,
         cloud=CLOUD,
         cost=await optional(find_cost(context)),
-        events=[next(run) for _, run in runs][:EVENTS],
+        events=await _events(context, servers),
         failed=failed,
+        listed_max=BUCKETS,
+        listing=listing,
         quotas=[one async for one in _quotas(context, account)],
         safety=await optional(context.get_one("admin", "safety")),
         servers=servers,
         states=states,
     )
+
+
+async def _events(context: PageContext, servers: Mapping[str, str]) -> list[tuple[str, Event]]:
+    """Return the latest events with their times. Repeated ones, as in an upload, count once."""
+    records = await optional(context.all("admin", "events", refused="false", limit="100")) or ()
+    session, identity = context.session, context.dashboard.identity
+    users = {one["user_id"]: one["user_name"] for one in records if ":" not in one["user_name"]}
+    users[session.user_id] = session.user
+    root_key = context.dashboard.config[ProvisionSettings].access_key
+    # Root signs in as a user of identity, but its key belongs to a user of users.toml.
+    if (
+        identity
+        and session.user == root_key
+        and (root := await identity.fixed_users.find(root_key))
+    ):
+        users[root.name] = root_key
+    runs = groupby(records, lambda one: describe(one, users, servers))
+    return [(next(run)["time"], event) for event, run in islice(runs, EVENTS)]
 
 
 async def _servers(context: PageContext) -> tuple[dict[str, str], Counter[State], list[Resource]]:

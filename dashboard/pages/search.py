@@ -95,7 +95,7 @@ async def search(context: PageContext) -> View:
 
 async def _everything(context: PageContext, verb: str) -> AsyncIterator[SearchResult]:
     for source in SOURCES:
-        if verb and verb not in source.verbs:
+        if (verb and verb not in source.verbs) or (source.path and context.session.is_limited):
             continue
         listing = context.all(*source.path) if source.path else context.objects.entries()
         for listed in await optional(listing) or ():

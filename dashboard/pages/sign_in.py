@@ -12,9 +12,11 @@ from starlette.datastructures import QueryParams
 from starlette.requests import Request
 from starlette.responses import Response
 
+from atoll.failures import TooManyError
 from atoll.oidc import Providers
 from atoll.web import Call, HttpError, Route
 from atoll.web.operations import Reply
+from dashboard import iam_sessions
 from dashboard.apis import RECEIPT, ApiRequest, send
 from dashboard.csrf import check_origin
 from dashboard.formatting import parse_time
@@ -124,7 +126,7 @@ def _sign_in_error(error: HttpError) -> str:
 async def _log_in(
     dashboard: Dashboard, request: Request, form: QueryParams, receipt: str
 ) -> Session:
-    """Authenticate with a password, or with a receipt and a TOTP code, and return the session.
+    """Return the session for an access key, a password, or a receipt and a TOTP code.
 
     Raises:
         HttpError: authentication failed, or the user has no project.
@@ -137,6 +139,12 @@ async def _log_in(
         method, secret = "totp", {"passcode": form.get("code", "").replace(" ", "")}
     else:
         method, secret = "password", {"password": form.get("password", "")}
+        try:
+            key = form.get("user", ""), secret["password"]
+            if session := await iam_sessions.start(dashboard, request, *key):
+                return session
+        except TooManyError as error:
+            raise HttpError(HTTPStatus.TOO_MANY_REQUESTS, str(error)) from error
     auth = {"identity": {"methods": [method], method: {"user": {**user, **secret}}}}
     return await authenticate(dashboard, request, auth, receipt)
 
@@ -237,8 +245,11 @@ async def change_project(context: PageContext) -> Response:
 
 async def sign_out(context: PageContext) -> Response:
     """Sign out and revoke the session's token."""
-    token = {"x-subject-token": context.session.token}
-    await context.call("DELETE", "identity", "auth", "tokens", headers=token)
+    if context.session.is_limited:
+        await iam_sessions.end(context.dashboard, context.session)
+    else:
+        token = {"x-subject-token": context.session.token}
+        await context.call("DELETE", "identity", "auth", "tokens", headers=token)
     response = context.redirect("sign-in")
     context.dashboard.sessions.end(context.request, response)
     return response

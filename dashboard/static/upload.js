@@ -164,14 +164,14 @@ class Job {
       await this.post("whole", file, facts);
       return this.advance(one.size, 1);
     }
-    const checksums = [];
+    const [checksums, etags] = [[], []];
     await sideBySide(partsOf(file, Math.max(PART_BYTES, Math.ceil(one.size / PARTS_MAX))), async ([number, part]) => {
       const checksum = (checksums[number - 1] = checksumOf(await part.arrayBuffer()));
       const query = { name: one.name, upload, number, checksum, size: part.size };
-      if (parts[number] !== checksum) await this.post("part", part, query);
+      if (parts[number] !== checksum) etags[number - 1] = await this.post("part", part, query);
       this.advance(part.size);
     });
-    await this.complete(one, { upload, checksums });
+    await this.complete(one, { upload, checksums, etags: etags.filter(Boolean) });
   }
 
   async images(files) {

@@ -1,1 +1,1 @@
-"""Clients for the object store. They use HTTP and the user's token, like any other client."""
+"""Clients for the object store. They use HTTP and the user's credentials, like any other client."""

@@ -1,4 +1,4 @@
-"""An IAM client that acts with the user's token."""
+"""An IAM client that acts with the user's credentials."""
 
 from __future__ import annotations
 
@@ -33,11 +33,10 @@ class Iam:
                 form[name] = value
             else:
                 form |= {f"{name}.member.{number}": one for number, one in enumerate(value, 1)}
-        headers = {
-            "authorization": f"Keystone {self._session.token}",
-            "content-type": "application/x-www-form-urlencoded",
-        }
-        response = await self._store.request("POST", "/", headers, urlencode(form).encode())
+        headers = {"content-type": "application/x-www-form-urlencoded"}
+        response = await self._store.request_as(
+            self._session, "iam", "POST", "/", headers, urlencode(form).encode()
+        )
         body = _CONTROL.sub("\ufffd".encode(), response.body)
         root = ElementTree.fromstring(body)  # noqa: S314 - our own store wrote it
         return dict(_value(root).get(f"{action}Result", {}))
@@ -51,6 +50,11 @@ class Iam:
             if "Marker" not in result:
                 return entries
             params["Marker"] = result["Marker"]
+
+    async def allowed(self, path: str, actions: Sequence[str]) -> list[str]:
+        """Return which of some S3 actions the user may perform on `bucket/name`."""
+        result = await self.call("GetOwnAccess", Actions=actions, Resource=path)
+        return [action.removeprefix("s3:") for action in result["Actions"]]
 
     async def exposures(self, buckets: Sequence[str], name: str = "") -> dict[str, Result]:
         """Return what anybody can do in each bucket that the user may review, or with an object."""

@@ -12,7 +12,7 @@ from typing import Final
 from urllib.parse import quote
 
 from atoll.web import HttpError
-from dashboard.page_context import undoing
+from dashboard.rollback import undoing
 from dashboard.store.s3 import Bucket
 from dashboard.store.swift import Account
 

@@ -17,6 +17,7 @@ from dashboard.store.connections import Store
 PIECE_BYTES: Final = 4 * 2**20
 """Objects are downloaded in ranges of this size, one in memory at a time."""
 LISTED_MAX: Final = 1000
+DELETION_TYPE: Final = "application/x-deleted;"
 LINK_KEY: Final = "x-container-meta-temp-url-key-2"
 """The dashboard signs with a bucket's second temporary URL key; other clients use the first."""
 
@@ -38,9 +39,9 @@ class Account:
         """Return the public URL of a bucket or an object."""
         return self._public_url + quote(self._path(*names))
 
-    def s3_url(self, bucket: str) -> str:
-        """Return the public URL of a bucket in the S3 API."""
-        return f"{self._public_url}/{quote(bucket)}"
+    def s3_url(self, *names: str) -> str:
+        """Return the public URL of a bucket or an object in the S3 API."""
+        return f"{self._public_url}/{quote('/'.join(names))}"
 
     async def request(
         self,
@@ -60,8 +61,11 @@ class Account:
 
     async def about(self, *names: str, version: str = "") -> dict[str, str]:
         """Return the headers of the account, a bucket or an object."""
-        headers = (await self.request("HEAD", *names, query={"version-id": version})).headers
+        headers = await self._head(names, version)
         return {_text(name): _text(value) for name, value in headers.items()}
+
+    async def _head(self, names: Sequence[str], version: str) -> Mapping[str, str]:
+        return (await self.request("HEAD", *names, query={"version-id": version})).headers
 
     async def entries(self, *names: str, **query: str) -> list[Mapping[str, Any]]:
         """Return one page of the account's buckets, or of a bucket's objects."""
@@ -84,8 +88,11 @@ class Account:
         for start in span[::PIECE_BYTES]:
             last = min(span.stop, start + PIECE_BYTES) - 1
             headers = {"range": f"bytes={start}-{last}", "if-match": etag}
-            query = {"version-id": version}
-            yield (await self.request("GET", bucket, name, query=query, headers=headers)).body
+            yield await self._get(bucket, name, version, headers)
+
+    async def _get(self, bucket: str, name: str, version: str, headers: Mapping[str, str]) -> bytes:
+        query = {"version-id": version}
+        return (await self.request("GET", bucket, name, query=query, headers=headers)).body
 
     async def delete(self, bucket: str, names: Sequence[str]) -> None:
         """Delete objects in bulk, ignoring those that do not exist."""
@@ -108,17 +115,35 @@ class Account:
             await self.delete(bucket, [one["name"] for one in entries])
             marker = entries[-1]["name"]
 
+    async def delete_version(self, bucket: str, name: str, version: str) -> None:
+        """Delete a version of an object for good."""
+        await self.request("DELETE", bucket, name, query={"version-id": version})
+
+    async def restore_version(self, bucket: str, name: str, version: str) -> None:
+        """Make an older version of an object the current one."""
+        query = {"version-id": version}
+        if version == "null":  # written before versioning was enabled; PUT cannot restore it
+            onto_itself = {"destination": quote(f"{bucket}/{name}")}
+            await self.request("COPY", bucket, name, query=query, headers=onto_itself)
+        else:
+            await self.request("PUT", bucket, name, query=query)
+
+    async def set_versioning(self, bucket: str, *, is_on: bool) -> None:
+        """Enable or suspend a bucket's versioning."""
+        await self.request("POST", bucket, headers={"x-versions-enabled": str(is_on).lower()})
+
     async def delete_bucket(self, bucket: str) -> None:
         """Delete a bucket with all objects and all their versions."""
         if "x-versions-enabled" in await self.about(bucket):
             before = None
             while (entries := await self.entries(bucket, versions="1")) and entries != before:
                 for one in (before := entries):
-                    await self.request(
-                        "DELETE", bucket, one["name"], query={"version-id": one["version_id"]}
-                    )
+                    await self.delete_version(bucket, one["name"], one["version_id"])
         else:
             await self.delete_folder(bucket, "")
+        await self._delete_empty_bucket(bucket)
+
+    async def _delete_empty_bucket(self, bucket: str) -> None:
         await self.request("DELETE", bucket)
 
     async def link(self, bucket: str, name: str, until_s: int, new_key: str) -> str:
@@ -132,7 +157,7 @@ class Account:
 
 def is_deletion(version: Mapping[str, Any]) -> bool:
     """Return whether an entry of a version listing is a delete marker."""
-    return str(version.get("content_type")).startswith("application/x-deleted;")
+    return str(version.get("content_type")).startswith(DELETION_TYPE)
 
 
 def _text(header: str) -> str:

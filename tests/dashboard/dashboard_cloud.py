@@ -181,7 +181,7 @@ def _store(identity: IdentityCloud, world: World, settings: S3Settings) -> Front
     iam = IamApp(
         keys, directories, {}, settings, world, tokens=[users], extensions=review, usage=usage
     )
-    s3 = S3App(engine, multipart, keys, settings, world, keyring=keyring, tokens=[users])
+    s3 = S3App(engine, multipart, keys, settings, world, keys, keyring=keyring, tokens=[users])
     return Front(
         SwiftApp(
             engine,

@@ -46,7 +46,7 @@ async def furnish(cloud: DashboardCloud, mark: str = "") -> Browser:
     stack = await stack.press("Create stack", **{"parameter:note": f"open{mark}"})
     await stack.becomes("shop Created")
     bucket = await (await get("objects")).press("Create bucket", name="photos")
-    await (await bucket.follow("Settings")).press("Enable versioning")
+    await (await bucket.follow("Settings")).press("Keep deleted objects", days="")
     await bucket.upload(
         {"dawn.svg": PICTURE + b"\n", f"2026/notes{mark}.txt": f"Harbour{mark}".encode()}
     )

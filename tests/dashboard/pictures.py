@@ -45,7 +45,7 @@ def of_servers(walk: Walk) -> None:
     walk.open("networks?port=443")
     walk.press("Internet", "web-1")
     take(walk, "map")
-    walk.go("Objects", "photos", "dawn.svg")
+    walk.go("Buckets", "photos", "dawn.svg")
     take(walk, "object")
     walk.go("Stacks", "shop", "Update")
     walk.fill("Template", TEMPLATE.replace("outputs:", f"  logs: {VOLUME}\noutputs:"))
@@ -61,11 +61,13 @@ def of_operators(walk: Walk) -> None:
 
 
 def of_nodes(walk: Walk) -> None:
-    walk.go("Objects")
+    walk.go("Buckets")
     walk.fill("Name", "photos")
     walk.press("Create bucket")
     walk.upload("Upload folder", Path(__file__).parents[2] / "dashboard/templates")
     walk.sees("Uploaded")
+    walk.go("Overview")
+    take(walk, "store")
     walk.go("Nodes and devices")
     walk.sees("All data is fully replicated")
     walk.sees("Safe even if")

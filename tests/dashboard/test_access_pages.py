@@ -213,7 +213,7 @@ async def test_users_policies_and_keys(console):
 
 
 async def test_a_locked_object_offers_no_deletion(console):
-    page = await (await (await console.settings()).press("Enable versioning")).press(
+    page = await (await (await console.settings()).press("Keep deleted objects")).press(
         "Save lock", mode="Compliance", period="1"
     )
     (await page.says("not even an operator").press("Lock")).says("Compliance, 1 day")
@@ -241,7 +241,7 @@ async def test_encryption_quota_transitions_and_replication(console):
         await console.s3("PUT", "/photos/c", bytes(1001))
     (await page.press("Save quota", size="")).says("Quota None")
     (await page.press("Add transition", status=422)).says("an operator can map it")
-    page = await page.press("Enable versioning")
+    page = await page.press("Keep deleted objects")
     await page.press("Add replication", target=TARGET, prefix="first/")
     page = await page.press("Add replication", target=TARGET, deletions="Replicated")
     page = await page.says("first/").press("Remove replication 1")

@@ -49,7 +49,7 @@ def test_objects_over_tls(cloud: RunningCloud, tmp_path: Path) -> None:
         f"{url}/sign-in", data={"user": "demo", "password": password}, timeout=60
     )
     assert "<h1>Overview</h1>" in signed_in.text
-    assert "Objects" in signed_in.text
+    assert "Buckets" in signed_in.text
     assert "Volumes" not in signed_in.text, "a service that does not run leaves no dead link"
     (cookie,) = browser.cookies
     assert cookie.secure

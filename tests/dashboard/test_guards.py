@@ -52,7 +52,7 @@ async def test_a_session_is_its_browsers_alone_and_ends(small: DashboardCloud) -
     changed = {"atoll": browser.cookies["atoll"][:-4] + "AAAA"}
     other = Browser(small.app, cookies=changed)
     assert (await other.get("objects")).title == "Sign in to Atoll"
-    assert (await browser.get("objects")).title == "Objects"
+    assert (await browser.get("objects")).title == "Buckets"
     small.identity.clock.ahead_s = 30 * 86400
     assert (await browser.get("objects")).title == "Sign in to Atoll"
 
@@ -189,7 +189,7 @@ async def test_refusals_are_pages_that_say_why(cloud: DashboardCloud) -> None:
     assert 'value="kept"' in page.html
     for name in ("", "a/b"):
         page = await browser.submit("objects", do="create", name=name)
-        assert (page.status, page.title) == (422, "Objects")
+        assert (page.status, page.title) == (422, "Buckets")
 
 
 @pytest.mark.parametrize(

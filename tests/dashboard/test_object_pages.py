@@ -55,16 +55,16 @@ async def store(bucket: Page, files: dict[str, bytes], **told: object) -> Any:
 
 async def test_versions_are_restored_and_go_with_their_bucket(bucket: Page) -> None:
     await bucket.upload({"a.txt": b"first words"})
-    await (await bucket.follow("Settings")).press("Enable versioning")
+    await (await bucket.follow("Settings")).press("Keep deleted objects")
     await bucket.upload({"a.txt": b"second words", "d/b.txt": b""})
     page = await (await bucket.upload({"a.txt": b"third words"})).follow("a.txt")
     page = (await page.says("third words").press("Restore version 2")).says("second words")
     (await page.press("Restore", version="", status=422)).says("second words")
     page = await (await page.press("Delete")).says("You can restore it").press("Delete a.txt")
-    page = await (await page.press("Filter", deleted="Deleted")).follow("a.txt")
+    page = await (await page.follow("Deleted")).follow("a.txt")
     (await page.says("was deleted").press("Restore version 1")).says("first words")
     await post(bucket, "begin", {"name": "unfinished", "size": 5})
-    (await (await bucket.follow("Objects")).delete("photos")).says("No buckets yet")
+    (await (await bucket.follow("Buckets")).delete("photos")).says("No buckets yet")
 
 
 async def test_links_end_and_buckets_are_published(small: DashboardCloud, bucket: Page) -> None:
@@ -77,13 +77,13 @@ async def test_links_end_and_buckets_are_published(small: DashboardCloud, bucket
     ]
     assert [await status_of(small, one) for one in links] == [200, 200]
     small.identity.clock.ahead_s = 120
-    assert [await status_of(small, one) for one in links] == [401, 200]
+    assert [await status_of(small, one) for one in links] == [403, 200]
     settings = await (await bucket.follow("Settings")).press("Revoke temporary URLs")
-    assert await status_of(small, links[1]) == 401
+    assert await status_of(small, links[1]) == 403
     settings = await (await settings.press("Publish bucket")).press("Publish photos")
     assert await status_of(small, links[1].partition("?")[0]) == 200
     await settings.press("Make bucket private")
-    assert await status_of(small, links[1].partition("?")[0]) == 401
+    assert await status_of(small, links[1].partition("?")[0]) == 403
 
 
 async def test_a_policy_denies_deletions_here_too(bucket: Page) -> None:

@@ -34,7 +34,7 @@ async def test_signing_in_and_out(small: DashboardCloud) -> None:
     assert 'value="demo"' in page.html
     assert "wrong" not in page.html
     page = await browser.submit("sign-in", user="demo", password=small.password, next="objects")
-    assert (page.title, page.url) == ("Objects", f"{browser.root}objects")
+    assert (page.title, page.url) == ("Buckets", f"{browser.root}objects")
     kept = dict(browser.cookies)
     page = await browser.submit("sign-out")
     assert page.title == "Sign in to Atoll"
@@ -298,7 +298,7 @@ async def test_users_quotas_hosts_and_audit(cloud: DashboardCloud) -> None:
 
 async def test_services_that_do_not_run_leave_no_dead_links(small: DashboardCloud) -> None:
     titles = {one.title for one in await (await small.signed_in("admin")).crawl()}
-    assert {"Objects", "Access", "Audit"} <= titles
+    assert {"Buckets", "Access", "Audit"} <= titles
     assert not titles & {"Servers", "Volumes", "Stacks", "Usage"}
 
 
@@ -318,7 +318,7 @@ async def test_another_project(small: DashboardCloud) -> None:
     (user,) = (await admin.get("/v3/users?name=demo"))["users"]
     await admin.do("PUT", f"/v3/projects/{work['id']}/users/{user['id']}/roles/{role['id']}")
     browser = await small.signed_in()
-    assert "Project: demo" in (await browser.get("")).text
+    assert "Switch project" in (await browser.get("")).text
     page = await (await browser.get("projects")).press("work")
     assert "Project: work" in page.text
     assert (await browser.submit("project", project="nothing")).status in (403, 404)
@@ -359,7 +359,7 @@ async def test_a_second_factor(small: DashboardCloud) -> None:
     code = _code(b32decode(secret), step).decode()
     thief = Browser(small.app, agent="Mosaic")
     assert (await thief.submit("sign-in", **typed, code=code)).status == 422
-    assert (await browser.submit("sign-in", **typed, code=code)).title == "Objects"
+    assert (await browser.submit("sign-in", **typed, code=code)).title == "Buckets"
 
 
 async def test_a_site_of_its_own(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

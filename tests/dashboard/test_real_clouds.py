@@ -113,7 +113,7 @@ def test_another_nodes_disk_is_replaced_and_a_node_drained(walks: Begin, tmp_pat
     with real_store(tmp_path / "data", *flags) as (cloud, url, passwords):
         walk, last = walks(url, passwords, "admin"), RunningCloud(cloud.folder.node(3).root)
         walk.page.set_default_timeout(PATIENCE_MS)
-        walk.go("Objects")
+        walk.go("Buckets")
         walk.fill("Name", "kept")
         walk.press("Create bucket")
         walk.upload("Upload folder", Path(__file__).with_name("site"))

@@ -22,7 +22,9 @@ EXPIRY = {"x-delete-at": "4000000000"}
 async def photos(cloud, bucket="photos"):
     """Return a browser, and clients for a new bucket."""
     store = cloud.identity.apps["dashboard"].state.store
-    session = SimpleNamespace(token=cloud.demo.token, project_id="demo")
+    session = SimpleNamespace(
+        token=cloud.demo.token, project_id="demo", credentials=None, is_limited=False
+    )
     account = Account(store, session)
     await account.request("PUT", bucket)
     return await cloud.signed_in(), account, Bucket(store, session, bucket)

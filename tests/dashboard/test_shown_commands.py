@@ -77,6 +77,7 @@ BUTTONS = (
     ("objects/photos/settings", "Abort half", "", "-half"),
     ("objects/photos/settings", "Remove replication 2", "", "-second"),
     ("objects/photos/settings", "Remove replication 1", "", "-first"),
+    ("objects/photos/settings", "Stop keeping", "", "+gone for good"),
     ("objects/spare", "Upload folder", "", "+site.yaml"),
     ("objects", "Delete", "spare", "-spare"),
     ("access", "Delete", "mira", "-mira"),
@@ -159,13 +160,11 @@ async def test_those_of_forms_work(cloud: DashboardCloud, mirror: Any, home: Pat
         for url in sorted(urls, key=lambda one: (one.endswith("password"), one)):
             page = await browser.get(url)
             commands = page.tree.xpath("//*[@class='same']//figure[not(@data-button)]/pre")
-            for shown in sorted(commands, key=lambda one: "=Suspended" not in copied(one)):
+            for shown in commands:
                 text = copied(shown).replace("https://example.org/disk.qcow2", mirror.url)
                 if text in ran or "IMAGE" in text:  # which is not chosen yet
                     continue
                 ran.add(text)
-                if "=Suspended" in text:  # Object Lock and replication need versioning
-                    text += "\n" + text.replace("=Suspended", "=Enabled")
                 if text.startswith("heat_template_version"):
                     form = await browser.get("stacks/new")
                     await form.press("Create stack", name=f"s{len(ran)}", template=text)

@@ -144,7 +144,7 @@ def test_networks(walk: Walk) -> None:
 def test_objects(walk: Walk, tmp_path: Path) -> None:
     (tmp_path / "boats").mkdir()
     (tmp_path / "boats/a.svg").write_bytes(PICTURE)
-    walk.go("Objects", "photos")
+    walk.go("Buckets", "photos")
     walk.upload("Upload folder", tmp_path / "boats")
     walk.sees("Uploaded")
     walk.press("New folder")
@@ -155,9 +155,7 @@ def test_objects(walk: Walk, tmp_path: Path) -> None:
     assert walk.page.evaluate("document.querySelector('.preview').naturalWidth")
     assert walk.page.title() != "ran"
     walk.press("Delete", "Delete a.svg")
-    walk.choose("Which objects", "Deleted")
-    walk.press("Filter")
-    walk.go("a.svg")
+    walk.go("Deleted", "a.svg")
     walk.press("Restore version 1")
     walk.unfold("New tag")
     walk.fill("Tag", "sail")
@@ -217,7 +215,7 @@ def test_replace_and_drain(walks: Begin, manner: dict[str, Any], tmp_path: Path)
     with real_store(tmp_path / "data", *flags) as (cloud, url, passwords):
         walk = walks(url, passwords, "admin", **manner)
         walk.page.set_default_timeout(300_000)
-        walk.go("Objects")
+        walk.go("Buckets")
         walk.fill("Name", "kept")
         walk.press("Create bucket")
         walk.upload(

@@ -192,7 +192,7 @@ def test_a_session_follows_its_browser_to_another_network(begin: Begin) -> None:
 def test_without_script_on_a_telephone(begin: Begin) -> None:
     walk = begin(java_script_enabled=False, viewport={"width": 390, "height": 844})
     walk.press("Menu")
-    walk.go("Objects")
+    walk.go("Buckets")
     new_bucket(walk, "plain")
     walk.page.set_input_files("[type=file]", {"name": "a.txt", "mimeType": "", "buffer": b"hello"})
     walk.press("Upload files")

@@ -7,11 +7,14 @@ from typing import Final
 
 from atoll.web import HttpError
 from dashboard.confirmations import Deletion, confirm
-from dashboard.page_context import PageContext, Resource, View, optional, undoing
+from dashboard.page_context import PageContext, Resource, View, optional
 from dashboard.pages.access import ENDS, KEYS
 from dashboard.pages.iam.users import delete_user, list_keys, next_page
+from dashboard.pages.objects.links import LINK_KEY_PREFIX
+from dashboard.rollback import undoing
 from dashboard.routing import page
 from dashboard.store.s3 import Bucket
+from storage.s3.provision_settings import ProvisionSettings
 
 _READ: Final = (
     "s3:GetBucketLocation",
@@ -64,9 +67,11 @@ async def show_keys(context: PageContext, new: Resource | None = None) -> View:
         buckets={one["name"]: one["name"] for one in buckets or ()},
         is_complete=listing is not None,
         keys=[one["keypair"] for one in await context.all(*KEYS)],
+        link_prefix=LINK_KEY_PREFIX,
         new=new,
         next=next_page(listing or {}),
         rights={label: label for label in RIGHTS},
+        root_key=context.dashboard.config[ProvisionSettings].access_key,
         s3_keys=listing["AccessKeys"] if listing else await _own_keys(context),
     )
 

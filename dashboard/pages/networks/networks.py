@@ -8,7 +8,8 @@ from typing import Final
 from atoll.web import HttpError
 from dashboard.confirmations import Deletion, confirm
 from dashboard.formatting import called, count, names, words
-from dashboard.page_context import PageContext, Resource, View, undoing
+from dashboard.page_context import PageContext, Resource, View
+from dashboard.rollback import undoing
 from dashboard.routing import page
 
 INTERFACE: Final = "network:router_interface"

@@ -8,25 +8,35 @@ from starlette.responses import Response
 
 from atoll.web import HttpError
 from dashboard.confirmations import confirm
-from dashboard.page_context import PageContext, View, optional
-from dashboard.pages.objects.folders import ROWS, next_page, refuse_locked
+from dashboard.page_context import PageContext, Resource, View, optional
+from dashboard.pages.objects.folders import ROWS, next_page, refuse_locked, unless_denied
 from dashboard.routing import TRANSFER, page
 from dashboard.store.s3 import Bucket
 
 
+async def find_buckets(context: PageContext, limit: int, after: str = "") -> Resource:
+    """Return `buckets` and their `exposures`. The former is None if an IAM user may not list."""
+    buckets = await unless_denied(context, context.objects.entries(marker=after, limit=str(limit)))
+    exposures = await optional(context.iam.exposures([one["name"] for one in buckets or ()]))
+    return {"buckets": buckets, "exposures": exposures or {}}
+
+
 async def list_buckets(context: PageContext) -> View:
     """Show the project's buckets."""
-    buckets = await context.objects.entries(marker=context.query.get("after", ""), limit=str(ROWS))
-    exposures = await optional(context.iam.exposures([one["name"] for one in buckets]))
+    listing = await find_buckets(context, ROWS, context.query.get("after", ""))
     return View(
         "objects/buckets.html",
-        exposures=exposures or {},
-        buckets=buckets,
-        next=next_page(context, buckets),
+        **listing,
+        next=next_page(context, listing["buckets"] or ()),
+        rights=await context.rights("", "CreateBucket"),
     )
 
 
-async def _create(context: PageContext) -> Response:
+async def _open(context: PageContext) -> Response:
+    return context.redirect("objects", _bucket_name(context))
+
+
+def _bucket_name(context: PageContext) -> str:
     from storage.s3.names import is_bucket_name  # imported late: it loads the storage engine
 
     name = context.text("name").strip()
@@ -34,6 +44,11 @@ async def _create(context: PageContext) -> Response:
         raise HttpError(
             400, "A bucket name needs 3 to 63 lowercase letters, digits, dots or hyphens."
         )
+    return name
+
+
+async def _create(context: PageContext) -> Response:
+    name = _bucket_name(context)
     await Bucket(context.dashboard.store, context.session, name).request("PUT")
     return context.redirect("objects", name, done="Bucket created")
 
@@ -41,6 +56,8 @@ async def _create(context: PageContext) -> Response:
 async def _delete(context: PageContext) -> View | str:
     buckets = [unquote(one) for one in context.form.getlist("bucket")]
     for name in buckets:
+        if not await context.rights(name, "DeleteBucket"):  # or it would only be emptied
+            raise HttpError(403, f"Your permissions do not allow deleting the bucket {name}.")
         await refuse_locked(context, name, [], [""])
     if buckets and not context.text("sure"):
         text = "All its objects and their versions are deleted too. This can't be undone."
@@ -49,4 +66,4 @@ async def _delete(context: PageContext) -> View | str:
     return "Deleted" if buckets else ""
 
 
-ROUTES = page("/objects", list_buckets, TRANSFER, create=_create, delete=_delete)
+ROUTES = page("/objects", list_buckets, TRANSFER, create=_create, delete=_delete, open=_open)

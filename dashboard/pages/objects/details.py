@@ -7,15 +7,16 @@ from collections.abc import Mapping
 from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
 from typing import Final
-from urllib.parse import quote
 
 from starlette.responses import Response
 
 from atoll.web import HttpError
-from dashboard.page_context import PageContext, View, optional
+from dashboard.page_context import PageContext, Resource, View, optional
 from dashboard.pages.objects.folders import BUCKET, crumbs
+from dashboard.pages.objects.links import create_link
 from dashboard.pages.objects.sharing import find_exposure
 from dashboard.pages.objects.transfers import medium_of
+from dashboard.pages.objects.undo import RESTORE_ACTIONS, restore_version
 from dashboard.routing import TRANSFER, page
 from dashboard.store.locks import find_locks
 from dashboard.store.renaming import rename_object
@@ -25,6 +26,7 @@ TEXT_BYTES_MAX: Final = 32 * 1024
 VERSIONS_MAX: Final = 100
 LIFETIMES: Final = {3600: "1 hour", 86_400: "1 day", 604_800: "7 days"}
 _META: Final = "x-object-meta-"
+_ACTIONS: Final = ("DeleteObject", "PutObjectTagging", *RESTORE_ACTIONS)
 
 
 def _named(context: PageContext) -> tuple[str, str]:
@@ -36,12 +38,8 @@ def _named(context: PageContext) -> tuple[str, str]:
 async def show_object(context: PageContext, link: str = "", until: str = "") -> View:
     """Show an object, or the remaining versions of a deleted object."""
     bucket, name = _named(context)
-    listed = await context.objects.entries(
-        bucket, prefix=name, versions="1", limit=str(VERSIONS_MAX)
-    )
-    versions = [{**one, "is_deletion": is_deletion(one)} for one in listed if one["name"] == name]
-    if not versions:
-        raise HttpError(404, f"The bucket {bucket} has no object {name}.")
+    rights = await context.rights(f"{bucket}/{name}", *_ACTIONS)
+    versions = await _versions(context) if "ListBucketVersions" in rights else []
     is_deleted = any(one["is_latest"] and one["is_deletion"] for one in versions)
     about = {} if is_deleted else await context.objects.about(bucket, name)
     medium = medium_of(about.get("content-type", ""))
@@ -50,6 +48,7 @@ async def show_object(context: PageContext, link: str = "", until: str = "") -> 
         "objects/object.html",
         about=about,
         bucket=bucket,
+        can_restore=all(action in rights for action in RESTORE_ACTIONS),
         changed=about and parsedate_to_datetime(about["last-modified"]).isoformat(),
         crumbs=list(crumbs(bucket, name)),
         exposure=await find_exposure(context, name),
@@ -62,6 +61,7 @@ async def show_object(context: PageContext, link: str = "", until: str = "") -> 
             key.removeprefix(_META): one for key, one in about.items() if key.startswith(_META)
         },
         name=name,
+        rights=rights,
         storage_class=await optional(context.bucket.storage_class(name)) if about else None,
         tags=await optional(context.bucket.tags(name)) if about else None,
         text=await _beginning(context, about) if about and not medium else "",
@@ -70,6 +70,16 @@ async def show_object(context: PageContext, link: str = "", until: str = "") -> 
         until=until,
         versions=versions,
     )
+
+
+async def _versions(context: PageContext) -> list[Resource]:
+    bucket, name = _named(context)
+    listed = await context.objects.entries(
+        bucket, prefix=name, versions="1", limit=str(VERSIONS_MAX)
+    )
+    if not any(one["name"] == name for one in listed):
+        raise HttpError(404, f"The bucket {bucket} has no object {name}.")
+    return [{**one, "is_deletion": is_deletion(one)} for one in listed if one["name"] == name]
 
 
 async def _beginning(context: PageContext, about: Mapping[str, str]) -> str:
@@ -91,12 +101,7 @@ def as_text(data: bytes) -> str:
 async def _restore(context: PageContext) -> str:
     if not (version := context.text("version")):  # the same request without one empties the object
         raise HttpError(400, "Choose the version to restore.")
-    query = {"version-id": version}
-    if version == "null":  # written before versioning was enabled; Swift's PUT cannot restore it
-        onto_itself = {"destination": quote("/".join(_named(context)))}
-        await context.objects.request("COPY", *_named(context), query=query, headers=onto_itself)
-    else:
-        await context.objects.request("PUT", *_named(context), query=query)
+    await restore_version(context, _named(context)[1], version)
     return "Version restored"
 
 
@@ -107,9 +112,9 @@ async def _rename(context: PageContext) -> Response:
 
 
 async def _link(context: PageContext) -> View:
-    until_s = int(context.now_s) + context.number("seconds", 1, max(LIFETIMES))
-    key = context.dashboard.world.random.randbytes(32).hex()
-    link = await context.objects.link(*_named(context), until_s, key)
+    lifetime_s = context.number("seconds", 1, max(LIFETIMES))
+    until_s = int(context.now_s) + lifetime_s
+    link = await create_link(context, _named(context)[1], lifetime_s)
     return await show_object(context, link, datetime.fromtimestamp(until_s, UTC).isoformat())
 
 

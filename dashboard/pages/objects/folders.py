@@ -6,15 +6,18 @@ key would name a different object.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Awaitable, Iterator, Sequence
 from contextlib import aclosing
-from typing import Final
+from typing import Final, TypeVar
 from urllib.parse import quote, unquote
+
+from starlette.responses import Response
 
 from atoll.web import HttpError
 from dashboard.confirmations import confirm
 from dashboard.page_context import PageContext, Resource, View
 from dashboard.pages.objects.sharing import find_exposure
+from dashboard.pages.objects.undo import RESTORE_ACTIONS, restore_selected
 from dashboard.routing import TRANSFER, page
 from dashboard.store.locks import find_locks, has_object_lock
 from dashboard.store.s3 import Bucket
@@ -26,6 +29,24 @@ BUCKET: Final = "/objects/{bucket}"
 ROWS: Final = 100
 """Rows per page. The script fetches further pages as the user scrolls."""
 FOLDER_TYPE: Final = "application/directory"
+SETTINGS_ACTIONS: Final = (
+    *("PutBucketPolicy", "PutBucketPublicAccessBlock", "PutBucketVersioning", "DeleteBucket"),
+    *("PutLifecycleConfiguration", "PutBucketNotification", "PutReplicationConfiguration"),
+    *("PutEncryptionConfiguration", "PutBucketObjectLockConfiguration"),
+)
+"""A user who has none of these is not offered a bucket's settings."""
+_ACTIONS: Final = ("GetObject", "DeleteObject", *RESTORE_ACTIONS)
+T = TypeVar("T")
+
+
+async def unless_denied(context: PageContext, listing: Awaitable[T]) -> T | None:
+    """Await a listing; None if it is denied to an IAM user, who may still open names below it."""
+    try:
+        return await listing
+    except HttpError as error:
+        if error.status != 403 or not context.session.is_limited:
+            raise
+        return None
 
 
 def next_page(context: PageContext, entries: Sequence[Resource]) -> str:
@@ -38,7 +59,7 @@ def next_page(context: PageContext, entries: Sequence[Resource]) -> str:
 
 def crumbs(bucket: str, key: str) -> Iterator[tuple[str, str]]:
     """Yield the label and URL of each breadcrumb above a folder or an object."""
-    yield "Objects", "objects"
+    yield "Buckets", "objects"
     above = key.removesuffix("/").split("/")
     for depth in range(len(above) if key else 0):
         path = "".join(f"{one}/" for one in above[:depth])
@@ -49,7 +70,7 @@ async def list_objects(context: PageContext) -> View:
     """List the objects in a bucket or folder, or the deleted objects there."""
     bucket, folder = context.path["bucket"], context.query.get("folder", "")
     deleted = context.query.get("deleted", "")
-    entries = await context.objects.entries(
+    listing = context.objects.entries(
         bucket,
         prefix=folder + context.query.get("begins", ""),
         delimiter="/",
@@ -57,7 +78,9 @@ async def list_objects(context: PageContext) -> View:
         limit=str(ROWS),
         versions=deleted,
     )
-    visible = [one for one in entries if one.get("name") != folder]
+    entries = await unless_denied(context, listing)
+    rights = await context.rights(f"{bucket}/{folder}", *_ACTIONS, *SETTINGS_ACTIONS)
+    visible = [one for one in entries or () if one.get("name") != folder]
     if deleted:
         visible = [
             one for one in visible if "subdir" in one or (one["is_latest"] and is_deletion(one))
@@ -67,17 +90,21 @@ async def list_objects(context: PageContext) -> View:
         "objects/folder.html",
         base=base,
         bucket=bucket,
+        can_restore=all(action in rights for action in RESTORE_ACTIONS),
         crumbs=list(crumbs(bucket, folder)),
         deleted=deleted,
         entries=[_row(one, base, folder, "&deleted=yes" if deleted else "") for one in visible],
         exposure=None if folder else await find_exposure(context),
         folder=folder,
+        has_settings=any(action in rights for action in SETTINGS_ACTIONS),
+        is_denied=entries is None,
         locks=await find_locks(
             context.bucket,
             [] if deleted else [one["name"] for one in visible if "name" in one],
             context.now_s,
         ),
-        next=next_page(context, entries),
+        next=next_page(context, entries or ()),
+        rights=rights,
         title=folder.rstrip("/").rpartition("/")[2] or bucket,
         uploaded=context.seal("Uploaded"),
     )
@@ -91,6 +118,11 @@ def _row(entry: Resource, base: str, folder: str, more: str) -> tuple[str, str, 
         return name, encoded, f"{base}?folder={encoded}{more}", "folder", entry
     icon = "picture" if entry["content_type"].startswith("image/") else "file"
     return name, encoded, f"{base}/object?name={encoded}", icon, entry
+
+
+async def _open(context: PageContext) -> Response:
+    folder = context.query.get("folder", "") + context.text("name").removesuffix("/") + "/"
+    return context.redirect("objects", context.path["bucket"], folder=folder)
 
 
 async def _create(context: PageContext) -> str:
@@ -147,4 +179,13 @@ async def _upload(context: PageContext) -> str:
     return "Uploaded"
 
 
-ROUTES = page(BUCKET, list_objects, TRANSFER, create=_create, delete=_delete, upload=_upload)
+ROUTES = page(
+    BUCKET,
+    list_objects,
+    TRANSFER,
+    create=_create,
+    delete=_delete,
+    upload=_upload,
+    open=_open,
+    restore=restore_selected,
+)

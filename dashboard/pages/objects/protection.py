@@ -12,7 +12,6 @@ from atoll.web import HttpError
 from dashboard.confirmations import confirm
 from dashboard.formatting import count
 from dashboard.page_context import Act, PageContext, View
-from dashboard.pages.objects.sharing import set_header
 from dashboard.store.s3 import checksum_of, leaves
 
 QUOTA_BYTES: Final = "x-container-meta-quota-bytes"
@@ -23,7 +22,7 @@ _DEFAULT: Final = "ApplyServerSideEncryptionByDefault"
 
 async def _keep_versions(context: PageContext) -> str:
     is_on = bool(context.text("on"))
-    await set_header(context, "x-versions-enabled", str(is_on).lower())
+    await context.objects.set_versioning(context.bucket.name, is_on=is_on)
     return "Versioning enabled" if is_on else "Versioning suspended"
 
 

@@ -9,9 +9,9 @@ from typing import Final, NamedTuple
 from atoll.json_text import indent_json
 from atoll.web import HttpError
 from dashboard.confirmations import confirm
-from dashboard.page_context import Act, PageContext, Resource, View, optional, undoing
+from dashboard.page_context import Act, PageContext, Resource, View, optional
+from dashboard.rollback import undoing
 from dashboard.store.s3 import leaves
-from dashboard.store.swift import LINK_KEY
 
 ANYBODY: Final = ".r:*"
 LISTINGS: Final = ".rlistings"
@@ -64,7 +64,7 @@ def public_url(context: PageContext, exposure: Resource | None, *, has_s3: bool)
     from storage.s3.access.explanation import Cause  # imported late: it loads the storage engine
 
     reasons = [one["Reason"] for one in exposure["Grants"]] if exposure else []
-    is_swift_only = not has_s3 or not reasons or Cause.SWIFT_ADDRESS.value in reasons
+    is_swift_only = not has_s3 or Cause.SWIFT_ADDRESS.value in reasons
     url_of = context.objects.url if is_swift_only else context.objects.s3_url
     return url_of(context.bucket.name)
 
@@ -119,11 +119,6 @@ async def _block(context: PageContext) -> View | str:
     return f"Block Public Access turned {'on' if is_on else 'off'}"
 
 
-async def _end_links(context: PageContext) -> str:
-    await set_header(context, LINK_KEY, "")
-    return "Temporary URLs revoked"
-
-
 async def _set_policy(context: PageContext) -> str:
     try:
         await context.bucket.set_setting("policy", context.text("policy").strip().encode())
@@ -163,6 +158,5 @@ async def draft_policy(context: PageContext) -> str:
 ACTIONS: Final[Mapping[str, Act]] = {
     "publish": _publish,
     "block": _block,
-    "end_links": _end_links,
     "policy": _set_policy,
 }

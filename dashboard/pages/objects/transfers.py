@@ -47,6 +47,7 @@ class FileInfo(BaseModel):
     type: str = ""
     mtime: str = ""
     checksums: list[str] = []
+    etags: list[str] = []
     upload: str = ""
 
 
@@ -158,7 +159,7 @@ async def begin_parts(context: PageContext) -> Response:
 
 
 async def store_part(context: PageContext) -> Response:
-    """Stream a part to the store, which verifies its checksum."""
+    """Stream a part to the store, which verifies its checksum, and return its ETag."""
     request = context.request
     name, upload, number, checksum = values = [
         context.query.get(one, "") for one in ("name", "upload", "number", "checksum")
@@ -166,7 +167,7 @@ async def store_part(context: PageContext) -> Response:
     if not all(values):
         raise HttpError(400, "A part needs a name, an upload, a number and a checksum.")
     size = whole_number(context.query.get("size", ""), 1, 2**33)
-    await context.bucket.request(
+    answer = await context.bucket.request(
         "PUT",
         name,
         exactly(request, size),
@@ -175,13 +176,13 @@ async def store_part(context: PageContext) -> Response:
         uploadId=upload,
         partNumber=number,
     )
-    return JSONResponse(None)
+    return JSONResponse(answer.headers["etag"])
 
 
 async def complete_parts(context: PageContext) -> Response:
     """Complete a multipart upload."""
     file = read_json(FileInfo, await read_body(context.request, FORM_BYTES_MAX))
-    await context.bucket.complete(file.name, file.upload, file.checksums)
+    await context.bucket.complete(file.name, file.upload, file.checksums, file.etags)
     return JSONResponse(None)
 
 

@@ -9,8 +9,9 @@ from starlette.responses import Response
 from atoll.web import HttpError
 from dashboard.confirmations import Deletion
 from dashboard.formatting import called, names
-from dashboard.page_context import PageContext, Resource, View, undoing
+from dashboard.page_context import PageContext, Resource, View
 from dashboard.pages.access import find_members, grant, revoke
+from dashboard.rollback import undoing
 from dashboard.routing import page
 
 USERS: Final = ("identity", "users")

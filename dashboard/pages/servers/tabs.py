@@ -11,12 +11,13 @@ from atoll.web import HttpError
 from compute.defaults.names import FIRST_KEY_PAIR
 from dashboard.confirmations import confirm
 from dashboard.formatting import called, names, plain
-from dashboard.page_context import PageContext, Resource, View, optional, undoing
+from dashboard.page_context import PageContext, Resource, View, optional
 from dashboard.pages.networks.addresses import assign_address, unused_addresses
 from dashboard.pages.networks.rules import lets_in
 from dashboard.pages.servers.graphs import LIVE_RANGE, RANGES, find_graphs
 from dashboard.pages.servers.listing import POWER_ACTIONS
 from dashboard.responses import HEADERS
+from dashboard.rollback import undoing
 from dashboard.routing import page, route
 
 SERVER: Final = "/servers/{server_id}"

@@ -1,0 +1,89 @@
+"""The console of a cloud that runs only the store."""
+
+import re
+
+import pytest
+
+from dashboard.events import describe
+from tests.dashboard.dashboard_cloud import ALL_BUT_THE_STORE, dashboard_cloud
+from tests.dashboard.test_guards import MARKUP, check
+from tests.dashboard.test_object_pages import status_of
+
+HOOK = "arn:minio:sqs::primary:webhook"
+
+
+async def test_s3_comes_first_and_older_pages_remain(small):
+    browser = await small.signed_in()
+    bucket = await browser.submit("objects", do="create", name="photos")
+    page = await (await bucket.upload({"a b.txt": b"hello"})).follow("a b.txt")
+    shared = await page.press("Create temporary URL")
+    (link,) = re.findall(r"Link (http\S+)", shared.text)
+    assert re.search(r":\d+/photos/a%20b.txt\?X-Amz-", link)
+    assert await status_of(small, link) == 200
+    overview = await browser.get("")
+    assert (await overview.follow("photos")).title == "photos"
+    assert overview.tree.xpath("//a[contains(@href, 'clouds.yaml')]/ancestor::details[not(@open)]")
+    others = [await browser.get(one) for one in ("objects", "objects/photos/settings", "access")]
+    for one in (bucket, shared, *others):
+        assert not re.search("openstack|swift|AUTH_|and roles", one.html, re.IGNORECASE), one
+    others[-1].says("signs shared links")
+    for path in ("clouds.yaml", "access/members", "access/credentials", "projects"):
+        assert (await browser.get(path)).status == 200
+
+
+@pytest.mark.parametrize(
+    ("operation", "target", "user_name", "expected"),
+    [
+        ("s3:CreateBucket", "arn:aws:s3:::logs", "demo:alice", "Create bucket|logs|alice"),
+        ("s3:DeleteBucket", "arn:aws:s3:::logs", "demo:admin", "Delete bucket|logs|admin"),
+        ("s3:DeleteBucketPolicy", "arn:aws:s3:::logs", "x:bo", "Remove policy|logs|bo"),
+        ("s3:PutBucketLifecycleConfiguration", "arn:aws:s3:::a", "x:bo", "Change lifecycle|a|bo"),
+        ("swift:update_container", "/v1/A/a?x-container-read=", "x:bo", "Change access|a|bo"),
+        ("swift:delete_container", "/v1/A/a%20b", "x:id", "Delete bucket|a b|another user"),
+        ("iam:CreateAccessKey", "UserName=bob&AccessKeyId=K", "x:bo", "Create access key|bob|bo"),
+    ],
+)
+def test_events_name_their_subject_and_author(operation, target, user_name, expected):
+    record = {"operation": operation, "target": target, "user_id": "id", "user_name": user_name}
+    event = describe(record, {}, {})
+    assert f"{event.action}|{event.subject}|{event.author}" == expected
+
+
+async def test_one_switch_keeps_deleted_objects_and_they_are_restored(small):
+    bucket = await (await small.signed_in()).submit("objects", do="create", name="photos")
+    await bucket.upload({name: f"old {name}".encode() for name in ("a", "d/1", "d/2", "d/e/3")})
+    settings = await (await bucket.follow("Settings")).press("Keep deleted objects")
+    settings.says("restored for 7 days", "Older versions are deleted after 7 days")
+    question = await settings.press("Save days", days="2")
+    (await bucket.follow("Settings")).says("restored for 7 days")
+    settings = (await question.press("Keep for only 2 days")).says("restored for 2 days")
+    await bucket.browser.submit(bucket.url, do="delete", sure="yes", key=["a", "d/"])
+    deleted = await (await bucket.upload({"d/2": b"new d/2"})).follow("Deleted")
+    (await deleted.press("Restore", "a")).says("Restored 1 object")
+    (await deleted.press("Restore", "a", status=422)).says("a was not restored. It is not deleted")
+    (await (await deleted.press("Restore", "d")).press("Restore d/")).says("Restored 2 objects")
+    for content in ("old a", "old d/1", "new d/2", "old d/e/3"):
+        download = await bucket.browser.get(f"objects/photos/download?name={content[4:]}")
+        assert download.html == content
+    (await settings.press("Stop keeping")).says("gone for good")
+
+
+async def test_notifications_are_added_and_removed(tmp_path, monkeypatch):
+    tested = []
+
+    async def try_targets(_request, arns, *_):
+        tested.extend(arns)
+
+    monkeypatch.setattr("storage.s3.subresources.notification.try_targets", try_targets)
+    settings = {"s3.notification_targets": {HOOK: "http://127.0.0.1:9/never-contacted"}}
+    async with dashboard_cloud(tmp_path, settings, ALL_BUT_THE_STORE) as cloud:
+        bucket = await (await cloud.signed_in()).submit("objects", do="create", name="photos")
+        page = (await bucket.follow("Settings")).says("No events are sent")
+        (await page.press("Add notification", target="x", status=422)).says("Unable to validate")
+        await page.press("Add notification", target=HOOK, events="Deletions")
+        page = await page.press("Add notification", target=HOOK, prefix=MARKUP, suffix=" %41")
+        check(page.says(f"Deletions are sent to {HOOK}", f"below {MARKUP}", "end in %41"))
+        tested.clear()
+        page = (await page.press("Remove notification 1")).says("Uploads are sent", MARKUP)
+        assert not tested, "an unreachable target would prevent the removal"
+        (await page.press("Remove notification 1")).says("No events are sent")
