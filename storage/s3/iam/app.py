@@ -30,7 +30,7 @@ from storage.s3.iam.call import Call, Extension, ExtensionCall, Fields
 from storage.s3.iam.condition_keys import ConditionKeys
 from storage.s3.iam.errors import IamError
 from storage.s3.iam.fixed_users import FixedUsers
-from storage.s3.iam.limits import BODY_BYTES_MAX, KEYS_MAX, MINIO_KEYS_MAX
+from storage.s3.iam.limits import BODY_BYTES_MAX
 from storage.s3.iam.model import Directory
 from storage.s3.iam.operations import OPERATIONS, implied_accesses
 from storage.s3.iam.own_keys import is_self_service
@@ -271,7 +271,6 @@ class IamApp:
             self._world.random,
             self._principals.sealer,
             self._issuers,
-            keys_max=MINIO_KEYS_MAX if self._is_like_minio else KEYS_MAX,
             is_like_minio=self._is_like_minio,
         )
 

@@ -17,6 +17,7 @@ from storage.s3.iam.errors import IamError, no_such
 from storage.s3.iam.limits import (
     KEYS_MAX,
     MANAGED_POLICY_SIZE_MAX,
+    MINIO_KEYS_MAX,
     MINIO_POLICY_SIZE_MAX,
     PAGE_SIZE,
     PAGE_SIZE_MAX,
@@ -63,7 +64,6 @@ class Call:
         gone_keys: ids of access keys that it deleted.
         key_uses: the keys' last uses, for the operation that shows them.
         region: the cloud's, for the same operation.
-        keys_max: how many access keys a user may have.
         is_like_minio: the setting `s3.minio_compatibility`.
     """
 
@@ -81,8 +81,12 @@ class Call:
     gone_keys: list[str] = field(default_factory=list)
     key_uses: Mapping[str, KeyUse] = field(default_factory=dict)
     region: str = ""
-    keys_max: int = KEYS_MAX
     is_like_minio: bool = False
+
+    @property
+    def keys_max(self) -> int:
+        """How many access keys a user may have."""
+        return MINIO_KEYS_MAX if self.is_like_minio else KEYS_MAX
 
     @property
     def managed_policy_size_max(self) -> int:
