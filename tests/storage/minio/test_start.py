@@ -156,7 +156,12 @@ async def test_the_loser_of_a_race_keeps_the_winners_bucket(monkeypatch):
 @pytest.mark.long
 async def test_only_the_current_key_signs_in(tmp_path, monkeypatch):
     monkeypatch.setattr(provisioned_login, "FOR_PEOPLE", provisioned_login.FOR_MACHINES)
-    keys = [("root", "secret-1"), ("root", "secret-2"), ("admin", "secret-3"), ("new", "secret-4")]
+    keys = [
+        ("root", "secret-1"),
+        ("root", "secret-2"),
+        ("admin", "secret-3"),
+        ("a/b+c@d", "secret-4"),
+    ]
     async with open_cloud(tmp_path) as cloud:
         first = "admin", cloud.passwords.admin
         for key in (*keys, ("", "")):
