@@ -13,7 +13,7 @@ from storage.proxy.multipart.multipart import MultipartSettings
 from storage.simulation.activity import Activity, RunContext
 from storage.simulation.buckets.composites import Copies, LargeObjects, Uploads, Versions
 from storage.simulation.buckets.leftovers import find_leftovers
-from storage.simulation.buckets.rules import Lifecycle, Policies, Quotas
+from storage.simulation.buckets.rules import Lifecycle, Policies, Quotas, VersionLimits
 from storage.simulation.buckets.session import GaveUpError
 from storage.simulation.buckets.successors import RecreatedAccounts, RecreatedBuckets
 from storage.simulation.buckets.watch import NeedWatch
@@ -33,6 +33,7 @@ WORKLOADS: dict[type[Workload], float] = {
     Versions: 0.04,
     LargeObjects: 0.04,
     Lifecycle: 0.08,
+    VersionLimits: 0.04,
     Policies: 0.04,
     Quotas: 0.08,
     RecreatedBuckets: 0.15,

@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from contextlib import suppress
 
 from storage.model.quotas import ACCOUNT_BYTES, ACCOUNT_OBJECTS, CONTAINER_BYTES, CONTAINER_OBJECTS
+from storage.proxy.store import Store
+from storage.s3.configuration import Configurations
+from storage.s3.lifecycle.expiration import LIFECYCLE
 from storage.s3.settings import S3Settings
 from storage.simulation.activity import RunContext
+from storage.simulation.buckets.composites import Versions
 from storage.simulation.buckets.session import GaveUpError, Request
 from storage.simulation.buckets.upload import Upload
 from storage.simulation.buckets.workload import Workload
@@ -26,6 +31,13 @@ _ABORT = (
 _TRANSITION = (
     "<Filter><ObjectSizeGreaterThan>1</ObjectSizeGreaterThan></Filter>"
     f"<Transition><Days>0</Days><StorageClass>{COLD_CLASS}</StorageClass></Transition>"
+)
+VERSIONS_KEPT = 2
+"""The current version and the newest noncurrent one."""
+_VERSION_LIMIT = (
+    "<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter/><NoncurrentVersionExpiration>"
+    f"<NewerNoncurrentVersions>{VERSIONS_KEPT - 1}</NewerNoncurrentVersions>"
+    "</NoncurrentVersionExpiration></Rule></LifecycleConfiguration>"
 )
 
 
@@ -86,6 +98,50 @@ class Lifecycle(Workload):
             elif content and self._has_tiers and storage_class != COLD_CLASS:
                 actions.append(f"the transition of {key}")
         return actions
+
+
+class VersionLimits(Versions):
+    """A rule that keeps only the newest versions races with overwrites."""
+
+    def __init__(self, run: RunContext) -> None:
+        super().__init__(run)
+        run.cluster.configure(S3Settings, lifecycle_interval_s=LIFECYCLE_INTERVAL_S)
+        self._acknowledged = Counter[str]()
+
+    async def prepare(self) -> None:
+        """Store the rule directly, because S3 would need a setting that affects other workloads."""
+        await super().prepare()
+
+        async def store_rule(store: Store) -> None:
+            if bucket := await store.container(self.account, self.bucket.name):
+                await Configurations(store).put(bucket, LIFECYCLE, _VERSION_LIMIT.encode())
+
+        await self.client.run.cluster.workers[0].call(store_rule)
+
+    async def run_round(self) -> None:
+        """Overwrite a key, and check that the rule leaves enough of its versions."""
+        client, key = self.client, self.client.new_key()
+        for _ in range(VERSIONS_KEPT + 2):
+            await client.put(key, {})
+            self._acknowledged[key] += 1
+            await client.pause(LIFECYCLE_INTERVAL_S)
+            await self._count_versions()
+        await client.get(key)
+
+    async def pending(self) -> list[str]:
+        """Return the keys that have too many versions."""
+        counts = await self._count_versions()
+        return [f"the expiry of {key}'s versions" for key in counts if counts[key] > VERSIONS_KEPT]
+
+    async def _count_versions(self) -> Counter[str]:
+        """Return the number of each key's versions; raises ViolationError if one has too few."""
+        acknowledged = self._acknowledged.copy()
+        listing = await self.client.send(Request("ListObjectVersions", "GET", query="versions"))
+        counts = Counter(listing.values("Key"))
+        for key, written in acknowledged.items():
+            is_enough = counts[key] >= min(written, VERSIONS_KEPT)
+            self.client.expect(is_enough, f"{key} has only {counts[key]} of {written} versions")
+        return counts
 
 
 class Policies(Workload):
