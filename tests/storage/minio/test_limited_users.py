@@ -1,10 +1,12 @@
 """With `s3.minio_compatibility`, limited users list their buckets, and policies are as MinIO's."""
 
 import json
+from unittest.mock import Mock
 
 import pytest
 
 from atoll.features import FixedFeatures
+from storage.access_review.actions import AccessReview
 from storage.model.features import LARGE_POLICIES
 from storage.s3.iam.builtin import POLICIES
 from storage.s3.iam.operations import OPERATIONS
@@ -134,7 +136,8 @@ def test_minios_dialect_distinguishes_case():
 
 def test_valid_actions_are_accepted():
     minios = ["*", "admin:*", "admin:Heal", "kms:Status", "s3:PutBucketCors", "s3:HeadBucket"]
-    own = [*ALL_ACTIONS, *(f"iam:{name}" for name in OPERATIONS), "sts:AssumeRole"]
+    iam = [*OPERATIONS, *AccessReview.handlers(Mock())]
+    own = [*ALL_ACTIONS, *(f"iam:{name}" for name in iam), "sts:AssumeRole"]
     translated = translate_policy(json.loads(policy("Deny", [*minios, *ALL_ACTIONS])))
     others = policy("Allow", [*own, "S3:getobject", "s3:CreateAccessPoint", "logs:PutLogEvents"])
     for text in (translated, others, *(one.text for one in POLICIES.values())):
