@@ -20,8 +20,11 @@ import trio
 from atoll.world import Random
 
 TICK_S: Final = 0.25
+IDLE_AFTER_S: Final = 15.0
 IDLE_TICK_S: Final = 7.0
 """Other nodes, also of older releases, close a connection that is silent for 9 s."""
+ALIGNED_S_MAX: Final = 60.0
+"""Longer pauses of an idle process are rare enough to have their own wake-up."""
 
 
 class _Ticks:
@@ -69,6 +72,15 @@ class _Ticks:
             self._idle_waiting = None
             others.unpark_all()
 
+    async def wait_idle_within(self, interval_s: float) -> None:
+        """Wait for the last idle tick within an interval, which activity does not shorten."""
+        deadline = trio.current_time() + interval_s
+        await self.wait_idle()
+        while self.is_idle and deadline - trio.current_time() >= IDLE_TICK_S:
+            await self.wait_idle()
+        if not self.is_idle:
+            await self.wait(deadline - trio.current_time())
+
     def wake(self) -> None:
         """End the idle state, and its pauses."""
         self.is_idle = False
@@ -93,6 +105,8 @@ async def rest(interval_s: float) -> None:
         await trio.sleep(interval_s)
     elif ticks.is_idle and interval_s < IDLE_TICK_S:
         await ticks.wait_idle()
+    elif ticks.is_idle and interval_s <= ALIGNED_S_MAX:
+        await ticks.wait_idle_within(interval_s)
     else:
         await ticks.wait(interval_s)
 
@@ -109,6 +123,11 @@ def note_activity() -> None:
 def activity_count() -> int | None:
     """Return how often this process has noted activity; None if it does not share ticks."""
     return ticks.activity if (ticks := _ticks.get()) else None
+
+
+def is_idle() -> bool:
+    """Return whether this process's node is idle."""
+    return (ticks := _ticks.get()) is not None and ticks.is_idle
 
 
 def set_idle(*, idle: bool, on_activity: Callable[[], None] = lambda: None) -> None:

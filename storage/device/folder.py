@@ -14,6 +14,7 @@ from functools import cached_property, lru_cache, partial
 from pathlib import Path
 
 from atoll.errors import RefusedError
+from atoll.ticking import is_idle
 from atoll.world import Disk, DiskError, ExhaustedError, FileTooLargeError, World, read_file
 from storage.data_folder import device_name
 from storage.device.file_system import check_file_system
@@ -343,7 +344,7 @@ class DeviceFolder:
 
 
 class FolderWatch:
-    """Notices when a device in use is failed or removed.
+    """Notices when a device in use is failed or removed, and lets its disk sleep when idle.
 
     Args:
         device_id: the id that the device had when it was opened.
@@ -364,6 +365,7 @@ class FolderWatch:
     def look(self) -> str | None:
         """Return why the device cannot be used any more; None while it can."""
         reason = self._check_folder()
+        self._index.keep_snapshots(wanted=reason is None and is_idle())
         if reason is None and self._index.is_detached():
             return "its index was remounted or replaced"
         return reason
@@ -388,6 +390,7 @@ class FolderWatch:
 
     def is_back(self) -> bool:
         """Tell whether an unusable device is back and has been readable for a while."""
+        self._index.keep_snapshots(wanted=False)
         is_good = self._check_folder() is None and not self._looks_failed
         self._looks_good = self._looks_good + 1 if is_good else 0
         return self._looks_good >= LOOKS_GOOD_MIN

@@ -31,6 +31,8 @@ LOCK_FILE_BYTES: Final = 64 * (READERS_MAX + 2)
 FLAG_OFFSET: Final = 2048
 MAP_MARGIN_BYTES: Final = 2**30
 """More than the commits between two checkpoints can add to the file."""
+KEPT_TRANSACTIONS: Final = 8
+"""More than the threads of an idle process use at once."""
 _STAT_BLOCK_BYTES: Final = 512
 
 
@@ -110,6 +112,8 @@ class Environment:
         header: the beginning of the data file, up to the flag.
         users: has an item for each transaction; unlike a counter, a list needs no lock.
         is_retired: whether its last user has to close it.
+        keeps_transactions: see `LmdbIndex.keep_snapshots`.
+        kept: read transactions that are still open, but have no user.
         has_holes: whether reusing a free page may need disk space.
     """
 
@@ -121,6 +125,8 @@ class Environment:
         self.file = folder / DATA_FILE
         self.users: list[None] = []
         self.is_retired = False
+        self.keeps_transactions = False
+        self.kept: list[Any] = []
         self.checkpoints: Checkpoints | None = None
         self._shared: SharedIndex | None = None
         if create and not self.file.exists():
@@ -154,6 +160,31 @@ class Environment:
             self._status = status = os.fstat(self._presence.fileno())
             self.has_holes = status.st_blocks * _STAT_BLOCK_BYTES < status.st_size
             self._opened = stack.pop_all()
+
+    def take_kept(self) -> Any:
+        """Return a kept transaction that shows the last commit, or None; end outdated ones."""
+        with suppress(IndexError):  # another thread may take the last one at any time
+            while (txn := self.kept.pop()).id() != self.env.info()["last_txnid"]:
+                txn.abort()
+            return txn
+        return None
+
+    def keep_transactions(self, wanted: bool) -> None:
+        """Have `KEPT_TRANSACTIONS` open that show the last commit, or none."""
+        self.keeps_transactions = wanted
+        if not wanted:
+            self._end_kept()
+            return
+        last = self.env.info()["last_txnid"]
+        if any(txn.id() != last for txn in list(self.kept)):
+            self._end_kept()
+        for _ in range(KEPT_TRANSACTIONS - len(self.kept) - len(self.users)):
+            self.kept.append(self.env.begin())
+
+    def _end_kept(self) -> None:
+        with suppress(IndexError):
+            while True:
+                self.kept.pop().abort()
 
     def set_flag(self, is_set: bool) -> None:
         """Tell all processes whether they have to check `is_replaced` before each transaction."""
@@ -193,6 +224,7 @@ class Environment:
         if self.checkpoints is not None:
             self.checkpoints.make()  # ends the transaction that protects the last checkpoint
         self._revoke()
+        self._end_kept()
         self.env.set_mapsize(size_bytes)
 
     def close(self) -> None:

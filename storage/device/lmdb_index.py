@@ -2,9 +2,9 @@
 
 Each process opens an environment once, after exec and never across fork. The disk process opens it
 for writing, with a journal (`checkpoints.py`); all others open it for reading. A read transaction
-lasts as long as its `with` block, which must not await. Keys and values are copied out of the map.
-Almost all are a few hundred bytes long, for which views would cost more, and views must not outlive
-their transaction.
+lasts as long as its `with` block, which must not await; but see `keep_snapshots`. Keys and values
+are copied out of the map. Almost all are a few hundred bytes long, for which views would cost more,
+and views must not outlive their transaction.
 """
 
 from __future__ import annotations
@@ -80,7 +80,10 @@ class LmdbSnapshot:
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
-        self._txn.abort()
+        if self._environment.keeps_transactions and error is None:
+            self._environment.kept.append(self._txn)
+        else:
+            self._txn.abort()
         _release(self._environment)
 
     def usage(self) -> IndexUsage:
@@ -330,13 +333,24 @@ class LmdbIndex:
         """Open a view."""
         environment = self._acquire()
         try:
-            txn = environment.env.begin()
+            txn = environment.take_kept() if environment.kept else None
+            if txn is None:
+                txn = environment.env.begin()
         except lmdb.Error as error:
             _release(environment)
             if isinstance(error, lmdb.MapResizedError) and self._grow(REMAP_WAIT_MS_MAX):
                 return self.snapshot(is_cold)
             raise _translate(error) from error
         return _ColdSnapshot(environment, txn) if is_cold else LmdbSnapshot(environment, txn)
+
+    def keep_snapshots(self, *, wanted: bool) -> None:
+        """Reuse read transactions until the next commit, or stop doing so; call it regularly.
+
+        Beginning and ending one both change the mapped lock file, which the kernel then writes to
+        the disk. But a kept one prevents the reuse of pages, so this is only for an idle node.
+        """
+        with self._lock, suppress(lmdb.Error):  # the next snapshot reports the error
+            self._environment.keep_transactions(wanted)
 
     def share(self) -> SharedIndex:
         """Return the current environment for native reads. Compaction and growth revoke it."""

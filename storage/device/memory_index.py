@@ -171,6 +171,9 @@ class MemoryIndex:
         """Return False: there is always room."""
         return False
 
+    def keep_snapshots(self, *, wanted: bool) -> None:
+        """Do nothing, because reads write nothing here."""
+
     def is_half_full(self) -> bool:
         """Return False: there is always room."""
         return False

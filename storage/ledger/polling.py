@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Mapping
 
 import trio
 
-from atoll.ticking import rest
+from atoll.ticking import is_idle, rest
 from storage.ledger.copy_count import Stock
 from storage.replica.interface import Replica
 
@@ -15,6 +15,8 @@ PAUSES, PAUSES_URGENT = 30, 5
 """How long to pause after a read, as a multiple of its duration. The second value applies while
 copies are missing, and once a device has failed or returned, because alerts depend on the result.
 """
+IDLE_PAUSE_S = 60.0
+"""The shortest pause while the node is idle and nothing is urgent."""
 
 
 async def poll_ledger(
@@ -31,6 +33,9 @@ async def poll_ledger(
         end_s = trio.current_time()
         while True:
             await rest(INTERVAL_S_MIN)
-            pauses = PAUSES_URGENT if stock.short or reachable() != devices else PAUSES
-            if epoch() != read_epoch or trio.current_time() >= end_s + pauses * (end_s - start_s):
+            if stock.short or reachable() != devices:
+                pause_s = PAUSES_URGENT * (end_s - start_s)
+            else:
+                pause_s = max(PAUSES * (end_s - start_s), IDLE_PAUSE_S if is_idle() else 0)
+            if epoch() != read_epoch or trio.current_time() >= end_s + pause_s:
                 break

@@ -109,6 +109,9 @@ class Index(Protocol):
     def is_nearly_full(self) -> bool:
         """Tell whether only the space that is reserved for deletions is left."""
 
+    def keep_snapshots(self, *, wanted: bool) -> None:
+        """Have reads avoid writing to the disk, at the expense of commits; call it regularly."""
+
     def is_half_full(self) -> bool:
         """Tell whether the index ever took half of its maximum size, even if that is free now."""
 

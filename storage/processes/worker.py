@@ -31,6 +31,7 @@ from atoll.log import get_logger
 from atoll.node_tls import NodesSettings
 from atoll.roles import RoleContext
 from atoll.status import MEASURES
+from atoll.ticking import is_idle
 from atoll.world import Listener, Stream, wall_s
 from atoll.world.direct import DirectDisk
 from atoll.world.real import SocketListener
@@ -361,5 +362,6 @@ class _Observer:
             account = account_of(scope["raw_path"]) if bucket is None else bucket.account
             if account:
                 self._served.count(account, received, sent)
-        if self._is_logging:
+        # Successful health checks and scrapes alone must not keep the log's disk from sleeping.
+        if self._is_logging and not (is_idle() and status < 400 and is_monitoring(scope)):
             self.access_log.record_response(scope, status, sent, received, duration_s)

@@ -92,3 +92,26 @@ async def test_an_idle_process_pauses_longer_until_its_next_activity(autojump_cl
         nursery.cancel_scope.cancel()
     assert woken[:4] == [IDLE_TICK_S] * 2 + [IDLE_TICK_S + 1] * 2
     assert len(woken[4:]) == 4
+
+
+async def test_an_idle_process_wakes_once_a_tick_and_no_long_pause_is_late(autojump_clock):
+    async def poll(delay_s, interval_s):
+        await trio.sleep(delay_s)
+        while True:
+            before = trio.current_time()
+            await rest(interval_s)
+            woken.add(trio.current_time())
+            if interval_s >= IDLE_TICK_S:
+                assert interval_s - IDLE_TICK_S <= trio.current_time() - before <= interval_s
+
+    share_ticks(random.Random(7))
+    set_idle(idle=True)
+    woken = set()
+    async with trio.open_nursery() as nursery:
+        for delay_s, interval_s in enumerate((0.5, 10, 10, 30, 60)):
+            nursery.start_soon(poll, delay_s, interval_s)
+        await trio.sleep(40 * IDLE_TICK_S + 1)
+        assert len(woken) == 40
+        note_activity()
+        await trio.sleep(61)
+        nursery.cancel_scope.cancel()

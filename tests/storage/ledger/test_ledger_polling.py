@@ -1,10 +1,12 @@
 """A slow read of the ledger is followed by a long pause, but not if the result is outdated."""
 
+from random import Random
 from types import SimpleNamespace
 
 import pytest
 import trio
 
+from atoll.ticking import set_idle, share_ticks
 from storage.ledger.copy_count import Stock
 from storage.ledger.polling import poll_ledger
 
@@ -33,3 +35,20 @@ async def test_a_change_shortens_the_pause(autojump_clock, change, at_s, next_re
             await trio.sleep(at_s)
             vars(state).update(change)
     assert starts_s == [0, next_read_s]
+
+
+async def test_an_idle_node_reads_once_a_minute_until_a_device_fails(autojump_clock):
+    device, starts_s = SimpleNamespace(is_reachable=True), []
+
+    async def read():
+        starts_s.append(trio.current_time())
+        return Stock()
+
+    share_ticks(Random(7))
+    set_idle(idle=True)
+    with trio.move_on_after(75):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(poll_ledger, read, {0: device}, lambda: 1)
+            await trio.sleep(65)
+            device.is_reachable = False
+    assert starts_s == [0, 63, 70]
