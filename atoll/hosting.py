@@ -18,6 +18,7 @@ from atoll.http import App, Arrival, Limits, OnResponse, Receive, Scope, Send, s
 from atoll.http.admission import Admission
 from atoll.http.fast_path import FastPath
 from atoll.http.loan import LEND, lend
+from atoll.http.server import OpenConnections
 from atoll.log import get_logger
 from atoll.roles import RoleContext
 
@@ -35,6 +36,7 @@ async def host(
     admission: Admission | None = None,
     arrivals: trio.MemoryReceiveChannel[Arrival] | None = None,
     fast_path: FastPath | None = None,
+    open_connections: OpenConnections | None = None,
 ) -> None:
     """Serve until the role is told to stop, then finish the requests under way.
 
@@ -50,6 +52,7 @@ async def host(
         admission: see `atoll.http.serve`.
         arrivals: see `atoll.http.serve`.
         fast_path: see `atoll.http.serve`.
+        open_connections: see `atoll.http.serve`.
 
     Raises:
         RefusedError: the certificate cannot be used.
@@ -76,6 +79,7 @@ async def host(
         admission=admission,
         arrivals=arrivals,
         fast_path=fast_path,
+        open_connections=open_connections,
     )
 
 

@@ -24,6 +24,8 @@ _SETTING: Final = Path("/sys/kernel/mm/transparent_hugepage/enabled")
 _MADV_HUGEPAGE: Final = 14
 _MREMAP_MAYMOVE: Final = 1
 _MREMAP_FIXED: Final = 2
+_PR_SET_THP_DISABLE: Final = 41
+_PR_GET_THP_DISABLE: Final = 42
 _M_MMAP_MAX: Final = -4
 _MMAP_MAX_DEFAULT: Final = 65536
 _FAILED: Final = ctypes.c_void_p(-1).value
@@ -40,6 +42,8 @@ _libc.mremap.restype = _address
 _libc.malloc.argtypes = (_size,)
 _libc.malloc.restype = _address
 _libc.free.argtypes = (_address,)
+_libc.prctl.argtypes = (_flags, *[ctypes.c_ulong] * 4)
+_WERE_DISABLED: Final[bool] = _libc.prctl(_PR_GET_THP_DISABLE, 0, 0, 0, 0) != 0
 
 
 def code_around(maps: str, function: int) -> range:
@@ -71,6 +75,16 @@ def code_around(maps: str, function: int) -> range:
 def are_allowed() -> bool:
     """Tell whether the system gives large pages to programs that ask for them."""
     return _SETTING.exists() and "[never]" not in _SETTING.read_text()
+
+
+def suspend_large_pages(*, wanted: bool) -> None:
+    """Give this process no further large pages, or resume that.
+
+    The kernel fills up a partly used large page within seconds, which undoes every release of
+    free memory.
+    """
+    if not _WERE_DISABLED:
+        _libc.prctl(_PR_SET_THP_DISABLE, wanted, 0, 0, 0)
 
 
 def use_large_pages() -> int:

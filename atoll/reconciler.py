@@ -41,6 +41,7 @@ class _Duty:
     interval_s: float
     is_exclusive: bool
     wanted: trio.Event = field(default_factory=trio.Event)
+    next_run_ended: trio.Event = field(default_factory=trio.Event)
     report: Report = field(default_factory=dict)
     ended_s: float | None = None
     failures: int = 0
@@ -82,6 +83,15 @@ class Duties:
         """Have a duty run now, or again after its current run."""
         self._duties[name].wanted.set()
 
+    async def run_all(self) -> Mapping[str, Report] | None:
+        """Have each duty run once more, in order; return their reports, or None if one failed."""
+        for duty in list(self._duties.values()):
+            duty.wanted.set()
+            await duty.next_run_ended.wait()
+            if duty.failures:
+                return None
+        return {name: duty.report for name, duty in self._duties.items()}
+
     def status(self) -> dict[str, object]:
         """Return each duty's last report, how long ago that was, and its failures in a row."""
         now_s = self._world.clock.monotonic_s()
@@ -97,6 +107,7 @@ class Duties:
     async def _run(self, name: str, duty: _Duty) -> None:
         while True:
             duty.wanted = trio.Event()
+            ended, duty.next_run_ended = duty.next_run_ended, trio.Event()
             pause_s = max(duty.interval_s, STANDBY_S) if duty.is_exclusive else duty.interval_s
             try:
                 if duty.is_exclusive and not await self._is_leader():
@@ -110,5 +121,6 @@ class Duties:
                 if duty.failures.bit_count() == 1:  # ever more rarely, as an outage may last
                     log.error("a duty failed", error, duty=name, failures=duty.failures)
             duty.ended_s = self._world.clock.monotonic_s()
+            ended.set()
             with trio.move_on_after(pause_s):
                 await duty.wanted.wait()

@@ -32,8 +32,11 @@ ROLES: Mapping[str, str] = MappingProxyType(
 PRIVILEGED_ROLES = frozenset(("compute", "net", "node", "volume"))
 """The roles that stay root if root starts the cloud; see `atoll.privileges`."""
 
-IDLING_ROLES = frozenset(("disk", "keeper", "nbd", "worker"))
+IDLING_ROLES = frozenset(("disk", "keeper", "nbd", "tls", "worker"))
 """The roles that poll less often while their node is idle; see `atoll.ticking`."""
+
+CLIENTS_ROLE = "worker"
+"""The role whose activity means that clients use the store; see `atoll.supervisor.alarm`."""
 
 PRELOADS: Mapping[str, str] = MappingProxyType({"control": "atoll.control.process:preload"})
 """Role → ``def preload(config, registry)``, which imports while root can still cache bytecode."""

@@ -25,12 +25,13 @@ from atoll.control.location import settle
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError, RefusedError, explain
 from atoll.freed_memory import cpu_time_s, keep_freed_memory, release_freed_memory
-from atoll.large_pages import use_large_pages
+from atoll.large_pages import suspend_large_pages, use_large_pages
+from atoll.metrics.location import metrics_folder
 from atoll.metrics.retrying_publisher import RetryingPublisher
 from atoll.metrics.table import PROCESS_COLLECTED, PROCESS_CPU, PROCESS_MEMORY
 from atoll.privileges.dropping import drop_privileges
-from atoll.registry import PRELOADS, PRIVILEGED_ROLES, load, load_registry
-from atoll.roles import EXIT_REFUSED, RoleContext
+from atoll.registry import IDLING_ROLES, PRELOADS, PRIVILEGED_ROLES, load, load_registry
+from atoll.roles import EXIT_ASLEEP, EXIT_REFUSED, RoleContext
 from atoll.supervisor.channel import DESCRIPTORS, Channel, encode_message
 from atoll.supervisor.lock import HeldError, Lock
 from atoll.supervisor.log_file import adopt_log_files
@@ -142,6 +143,7 @@ class RoleProcess:
         """Take over the sockets that the supervisor passed on."""
         self._channel_socket = socket.socket(fileno=spec.channel_fd)
         self._reported_activity = activity_count()
+        self._is_idling = spec.role in IDLING_ROLES
         self._enter = trio.Event()
         self._run_scope = trio.CancelScope()
         self._context = RoleContext(
@@ -164,6 +166,7 @@ class RoleProcess:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._obey_supervisor, channel, nursery)
             nursery.start_soon(self._obey_signals)
+            nursery.start_soon(self._limit_stop)
             nursery.start_soon(self._report, channel)
             nursery.start_soon(self._publish)
             nursery.start_soon(release_freed_memory)
@@ -172,6 +175,7 @@ class RoleProcess:
                 try:
                     with self._run_scope:
                         await role_main(self._context)
+                    exit_code = EXIT_ASLEEP if self._context.is_falling_asleep else 0
                 except* RefusedError as refusal:
                     reason = str(first_error(refusal))
                     log.error("role refuses to serve", reason=reason)
@@ -181,11 +185,14 @@ class RoleProcess:
         return exit_code
 
     def _stop(self) -> None:
-        """Ask the role to finish; cancel it when the deadline has passed."""
-        if not self._context.stopping.is_set():
-            self._context.stopping.set()
-            self._run_scope.deadline = trio.current_time() + self._context.stop_deadline_s
+        """Ask the role to finish."""
+        self._context.stopping.set()
         self._enter.set()
+
+    async def _limit_stop(self) -> None:
+        """Cancel the role if it takes too long to finish."""
+        await self._context.stopping.wait()
+        self._run_scope.deadline = trio.current_time() + self._context.stop_deadline_s
 
     async def _obey_supervisor(self, channel: Channel, nursery: trio.Nursery) -> None:
         """Enter, reload and stop when the supervisor says so; also stop when it is gone."""
@@ -194,8 +201,7 @@ class RoleProcess:
                 self._context.stop_deadline_s = float(message["stop"])
                 self._stop()
             elif "idle" in message:
-                is_idle = message["idle"] and activity_count() == self._reported_activity
-                set_idle(idle=is_idle, on_activity=self._wake_supervisor)
+                self._follow_node(is_idle=message["idle"])
             elif "reload" in message:
                 adopt_log_files(message["reload"], message.get(DESCRIPTORS, ()))
                 nursery.start_soon(self._reload, channel)
@@ -205,6 +211,14 @@ class RoleProcess:
         if not self._context.stopping.is_set():
             log.warning("the supervisor is gone; stopping")
         self._stop()
+
+    def _follow_node(self, *, is_idle: bool) -> None:
+        """Adapt to a node that has become idle, or active."""
+        self._context.is_node_idle = is_idle
+        if self._is_idling:
+            is_idle = is_idle and activity_count() == self._reported_activity
+            set_idle(idle=is_idle, on_activity=self._wake_supervisor)
+            suspend_large_pages(wanted=is_idle)
 
     def _wake_supervisor(self) -> None:
         """Do not wait for the next status: a hung disk may block the event loop before that."""
@@ -268,15 +282,20 @@ class RoleProcess:
         cpu = context.metrics.counter(PROCESS_CPU)
         memory = context.metrics.gauge(PROCESS_MEMORY)
         collected = context.metrics.counter(PROCESS_COLLECTED)
-        folder = DataFolder(context.data).metrics
+        folder = metrics_folder(context.config, context.data)
         publisher = RetryingPublisher(context.world.disk, context.metrics, folder, context.name)
-        while True:
-            cpu[context.name,] = cpu_time_s()
-            collected[context.name,] = sum(one["collected"] for one in gc.get_stats())
-            with suppress(OSError):  # out of descriptors; the previous value stays
-                memory[context.name,] = _resident_bytes()
-            await publisher.publish()
-            await rest(settings.publish_interval_s)
+        try:
+            while True:
+                cpu[context.name,] = cpu_time_s()
+                collected[context.name,] = sum(one["collected"] for one in gc.get_stats())
+                with suppress(OSError):  # out of descriptors; the previous value stays
+                    memory[context.name,] = _resident_bytes()
+                await publisher.publish()
+                await rest(settings.publish_interval_s)
+        finally:
+            if context.is_falling_asleep:  # the values stay visible until the next process starts
+                memory[context.name,] = 0
+                await publisher.publish()
 
 
 def _resident_bytes() -> int:

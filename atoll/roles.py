@@ -16,6 +16,7 @@ from atoll.registry import REGISTRY_MODULE
 from atoll.world import World
 
 EXIT_REFUSED = 78  # EX_CONFIG of sysexits.h: restarting cannot help
+EXIT_ASLEEP = 75  # EX_TEMPFAIL: start it again when it is needed
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +31,8 @@ class RoleInstance:
             that stop only after this one has stopped. All processes start at once and import in
             parallel; only the entry to ``main`` waits.
         listen: addresses ("host:port") on which this instance gets a listening socket of its own.
-            Connections to an address are spread over all the instances that name it.
+            Connections to an address are spread over all the instances that name it. A path is
+            a Unix socket, for one instance.
         is_sole: no other process may replace it before it has ended, not even if it was killed and
             a hanging disk keeps it from ending.
         is_missed: whether a cloud cannot serve without at least one instance of the role.
@@ -38,6 +40,8 @@ class RoleInstance:
             process, because it has more privileges than others.
         may_be_late: whether the other roles go on serving if this one is slow to start. Each of its
             attempts gets twice the time of the one before.
+        may_sleep: whether its process may exit while it is unused; see `RoleContext.fall_asleep`.
+        starts_asleep: whether its first process is started only by a connection.
     """
 
     role: str
@@ -49,6 +53,8 @@ class RoleInstance:
     is_missed: bool = True
     is_fresh: bool = False
     may_be_late: bool = False
+    may_sleep: bool = False
+    starts_asleep: bool = False
 
 
 class ScreenLine(NamedTuple):
@@ -127,6 +133,8 @@ class RoleContext:
         status_pause: given the usual pause between two calls of `status`, returns the one to take.
         reloads: called one after the other when the operator asks to read files again.
         is_ready: set by `ready`.
+        is_node_idle: see `atoll.ticking`; always false unless the role idles or may sleep.
+        is_falling_asleep: set by `fall_asleep`.
     """
 
     config: Config
@@ -144,7 +152,15 @@ class RoleContext:
     status_pause: Callable[[float], float] = float
     reloads: list[ReadAgain] = field(default_factory=list)
     is_ready: trio.Event = field(default_factory=trio.Event)
+    is_node_idle: bool = False
+    is_falling_asleep: bool = False
 
     def ready(self) -> None:
         """Report that this instance serves; instances that come after it may then enter."""
         self.is_ready.set()
+
+    def fall_asleep(self) -> None:
+        """Stop this process. The next connection to one of its sockets starts another."""
+        if not self.stopping.is_set():
+            self.is_falling_asleep = True
+            self.stopping.set()

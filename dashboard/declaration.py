@@ -7,6 +7,8 @@ from contextlib import aclosing, asynccontextmanager
 from itertools import chain
 from typing import TYPE_CHECKING, cast
 
+import trio
+
 from atoll.cluster_secret import ClusterSecret
 from atoll.config import ServerSettings
 from atoll.control.addresses import STORE
@@ -98,6 +100,12 @@ async def open_dashboard(context: ServiceContext) -> AsyncIterator[Dashboard]:
         )
 
 
+async def finish_work(dashboard: Dashboard) -> bool:
+    """Return whether no task is running."""
+    await trio.lowlevel.checkpoint()
+    return not any(task.is_running for task in dashboard.tasks.below())
+
+
 def error_body(problem: Problem) -> Mapping[str, object]:
     """Return the JSON body of an error; browsers get an HTML page instead."""
     return {"error": problem.message}
@@ -110,4 +118,5 @@ SERVICE = Service(
     permissions={"dashboard:look": "public"},
     error_body=error_body,
     error_page=show_error,
+    finish_work=finish_work,
 )

@@ -156,6 +156,7 @@ def _run(data: Path, function: Callable[..., Any], *args: object, changes: bool 
     from atoll.failures import Failure
     from atoll.registry import load_registry
     from atoll.sql import DatabaseError, DatabaseSettings, open_database
+    from atoll.supervisor.answer import wake_roles
     from atoll.supervisor.lock import holder
     from atoll.world import real_world
     from identity.driver.loader import Directories
@@ -186,6 +187,7 @@ def _run(data: Path, function: Callable[..., Any], *args: object, changes: bool 
     try:
         result = trio.run(main)
         if changes and holder(folder.lock) is not None:  # otherwise the next start copies them
+            trio.run(wake_roles, world.network, folder)  # the service publishes the change
             saver = partial(WriteThrough, config=config, data=folder.root, world=world)
             run_on_site(data, lambda site: saver(site.store).save(SCHEMA.name))
         return result

@@ -46,7 +46,7 @@ from identity.roster.offline import RosterUsers
 from identity.service import key_rotation
 from identity.service.deletion import DELETE_PROJECT, DeletionContext
 from identity.service.first_start import prepare
-from identity.service.ldap_refresh import INTERVAL_S, refresh
+from identity.service.ldap_refresh import INTERVAL_S, ldap_domains, refresh
 from identity.service.provisioned_login import provide_login
 from identity.service.restoration import after_restore
 from identity.settings import IdentitySettings
@@ -133,6 +133,11 @@ async def authenticate(identity: Identity, request: Request, kind: str) -> Calle
     return caller_of_bearer(bearer, request.scope, kind, claim)
 
 
+async def finish_work(identity: Identity) -> bool:
+    """Return whether there are no users of an LDAP server, which must be refreshed."""
+    return not await identity.read(ldap_domains)
+
+
 def error_body(problem: Problem) -> Mapping[str, object]:
     """Format an error as Keystone does."""
     error = {"code": problem.status, "message": problem.message, "title": problem.title}
@@ -153,6 +158,7 @@ SERVICE: Service[Identity] = Service(
         Duty("outsiders", refresh, INTERVAL_S),
         Duty("roster", Identity.refresh_roster, CATCH_UP_INTERVAL_S),
     ),
+    finish_work=finish_work,
     authenticate=authenticate,
     login_path="/v3",
 )

@@ -237,6 +237,11 @@ class MetricsSettings:
     publish_interval_s: float = setting(
         1.0, "Interval at which each process publishes its metrics.", low=0.1, high=60
     )
+    folder: Path | None = setting(
+        None,
+        "Folder for this node alone, in which its processes share their metrics. Defaults to "
+        "DIR/run/metrics. The files change constantly, so use a tmpfs if that disk should sleep.",
+    )
     allowed_networks: tuple[str, ...] = setting(
         (),
         "Addresses and networks that may scrape `/-/metrics`, besides this machine.",
@@ -258,6 +263,11 @@ class SupervisorSettings:
         "If root starts the cloud: the user for all processes except the supervisor and the "
         "agents, or `root`. Defaults to the data folder's owner. A folder that root owns is "
         "transferred to the user `atoll` or, if it is new, to the caller of sudo.",
+    )
+    save_memory: bool = setting(
+        False,
+        "Whether the volumes' process starts at its first use, the console's exits while it is "
+        "unused, and roles are forked from the supervisor (docs/reference/operating.md).",
     )
     restart_delay_s_min: float = setting(
         0.05, "Initial delay before a crashed process is restarted.", low=0.001, high=60

@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from atoll.config import Config, ServerSettings
+from atoll.bus.settings import BusSettings
+from atoll.config import Config, ServerSettings, SupervisorSettings
+from atoll.config.database import DatabaseSettings
 from atoll.control.addresses import (
     enabled_services,
     for_administrators,
@@ -52,10 +54,22 @@ def plan(
     addresses = (*clients, *admin, *bus)
     before = ("tls",) if config[ServerSettings].tls_certificate else ()
     control = RoleInstance(
-        role, role, after=before, listen=addresses, may_be_late=True, is_missed=role == "control"
+        role,
+        role,
+        after=before,
+        listen=addresses,
+        may_be_late=True,
+        is_missed=role == "control",
+        may_sleep=config[SupervisorSettings].save_memory and not (node or _is_shared(config)),
     )
     instances = (*(RoleInstance(name, name, may_be_late=True) for name in before), control)
     return Bootstrap(instances, problems=tuple(problems))
+
+
+def _is_shared(config: Config) -> bool:
+    """Return whether work can reach the services by a way that would not wake them."""
+    has_server = config[DatabaseSettings].url or config[BusSettings].url
+    return bool(has_server or config[ServerSettings].nodes)
 
 
 def _claim(users: dict[str, str], setting: str, addresses: Sequence[str]) -> None:

@@ -6,12 +6,14 @@ from functools import partial
 
 import trio
 
-from atoll.config import Config
+from atoll.config import Config, SupervisorSettings
 from atoll.control.addresses import enabled_services, for_agents
 from atoll.control.agents import serve_agents
 from atoll.control.location import read_node
 from atoll.control.observer import Observer
 from atoll.control.serving import open_running
+from atoll.control.sleep import Sleeper
+from atoll.http import Scope
 from atoll.registry import Registry, load, load_registry
 from atoll.roles import RoleContext
 from atoll.world.memory import return_large_blocks
@@ -57,10 +59,17 @@ async def _serve_alone(context: RoleContext, observer: Observer) -> None:
     ):
         context.status = lambda: {**observer.status(), **running.status()}
         nursery.start_soon(serve_agents, context, running.chassis.bus, tuple(of_agents))
+        sleeper = Sleeper(context, running.finish_work)
+        if context.config[SupervisorSettings].save_memory:
+            nursery.start_soon(sleeper.run)
+
+        def on_response(scope: Scope, status: int, sent: int, received: int, took_s: float) -> None:
+            sleeper.record_request(scope["method"])
+            observer.on_response(scope, status, sent, received, took_s)
+
+        host = partial(serve, on_response=on_response, open_connections=sleeper.connections)
         context.ready()
         async with trio.open_nursery() as serving:
             for app, sock in zip(running.doors, sockets, strict=True):
-                serving.start_soon(
-                    partial(serve, context, app, [sock], on_response=observer.on_response)
-                )
+                serving.start_soon(host, context, app, [sock])
         nursery.cancel_scope.cancel()

@@ -26,6 +26,7 @@ from atoll.metrics import Metrics
 from atoll.registry import load, load_registry
 from atoll.roles import RoleContext
 from atoll.web import Service
+from atoll.web.app import ServiceApp
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +41,15 @@ class Running:
     chassis: Chassis
     doors: Sequence[ASGIApp]
     metrics: Metrics
+    apps: Mapping[str, ServiceApp[Any]]
+
+    async def finish_work(self) -> bool:
+        """Complete all background work; return whether the process may exit."""
+        for app in self.apps.values():
+            if not await app.finish_work():
+                return False
+        reports = await self.chassis.duties.run_all()
+        return reports is not None and reports["sagas"]["left"] == reports["sagas"]["ended"]
 
     def status(self) -> Mapping[str, object]:
         """Return their part of the role's status, and update their gauges."""
@@ -81,7 +91,7 @@ async def open_running(
         if for_administrators(config):
             doors.append(_with_middleware(context, Gateway(apps, {}), ""))
         copy_tables(context, chassis, url_of_services(config, port))
-        yield Running(chassis, doors, context.metrics)
+        yield Running(chassis, doors, context.metrics, apps)
 
 
 def _with_middleware(context: RoleContext, app: ASGIApp, public_url: str) -> ASGIApp:

@@ -51,6 +51,13 @@ class Arrival(NamedTuple):
     tls_version: int
 
 
+class OpenConnections:
+    """Counts the connections that servers have accepted and not yet closed."""
+
+    def __init__(self) -> None:
+        self.count = 0
+
+
 async def serve(
     app: App,
     sockets: Sequence[socket.socket],
@@ -66,6 +73,7 @@ async def serve(
     admission: Admission | None = None,
     arrivals: trio.MemoryReceiveChannel[Arrival] | None = None,
     fast_path: FastPath | None = None,
+    open_connections: OpenConnections | None = None,
 ) -> None:
     """Serve an ASGI application until `stopping` is set and the requests under way are done.
 
@@ -87,6 +95,7 @@ async def serve(
         admission: limits the requests in progress; the application must then honour `SHED`.
         arrivals: further connections to serve; closed here when stopping begins.
         fast_path: answers some reads in place of the application, and brings its own TLS.
+        open_connections: kept up to date, if given.
 
     Raises:
         ValueError: `tls` allows less than TLS 1.2, or there is other TLS than the fast path's.
@@ -100,7 +109,7 @@ async def serve(
             raise ValueError("a fast path cannot use connections with another's TLS")
         service = Service(app, limits or Limits(), world.clock, on_error, on_response, admission)
         service.fast_path = fast_path
-        server = _Server(service, tls, terminate)
+        server = _Server(service, tls, terminate, open_connections or OpenConnections())
         async with lifespan(app) if with_lifespan else nullcontext() as service.state:
             await server.run(sockets, arrivals, stopping)
     finally:
@@ -125,8 +134,13 @@ def tls_context(certificate_chain: Path, private_key: Path) -> ssl.SSLContext:
 
 class _Server:
     def __init__(
-        self, service: Service, tls: TlsContext | None, terminate: Terminate | None
+        self,
+        service: Service,
+        tls: TlsContext | None,
+        terminate: Terminate | None,
+        open_connections: OpenConnections,
     ) -> None:
+        self._open = open_connections
         self._service = service
         self._tls = tls
         self._terminate = terminate
@@ -152,7 +166,7 @@ class _Server:
                 async with trio.open_nursery() as accepting:
                     for listener in sockets:
                         listener.setblocking(False)
-                        accepting.start_soon(self._accept, listener, connections)
+                        accepting.start_soon(self._accept, listener, connections, stopping)
                     if arrivals is not None:
                         accepting.start_soon(self._receive, arrivals, connections)
                     await stopping.wait()
@@ -167,17 +181,23 @@ class _Server:
                 connections.cancel_scope.deadline = trio.current_time() + timeout_s
             sweeping.cancel_scope.cancel()
 
-    async def _accept(self, listener: socket.socket, connections: trio.Nursery) -> None:
+    async def _accept(
+        self, listener: socket.socket, connections: trio.Nursery, stopping: trio.Event
+    ) -> None:
         while True:
             await trio.lowlevel.wait_readable(listener)
             for _ in range(_ACCEPTS_PER_TURN):
                 await self._take_room()
+                if stopping.is_set():  # the next process serves the connections in the queue
+                    self._room.release()
+                    return
                 try:
                     sock, address = listener.accept()
                 except OSError as error:
                     self._room.release()
                     await self._pass_over(error)
                     break
+                self._open.count += 1
                 connections.start_soon(self._serve, sock, address)
                 if not self._room.value:
                     break  # only a client that is known to wait may end the others' keep-alive
@@ -255,6 +275,7 @@ class _Server:
                         sock.close()  # or it would outlive the other process
                     await connection.run()
         finally:
+            self._open.count -= 1
             self._room.release()
 
     async def _hand_over(self, sock: socket.socket, terminate: Terminate) -> SocketTransport | None:

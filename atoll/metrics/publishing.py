@@ -19,6 +19,7 @@ from atoll.world.ownership import open_shared
 FILE_SIZE_BYTES = 256 * 1024
 CONTENT_TYPE = "text/plain; version=1.0.0; charset=utf-8"
 _FILE_KINDS = ("counter", "gauge_sum", "histogram")
+PROCESS_BYTES = len(_FILE_KINDS) * FILE_SIZE_BYTES
 
 
 def clear(folder: Path) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -17,6 +18,7 @@ from atoll.world import Listener, Network, Stream
 
 QUESTION_SIZE_BYTES_MAX = 64 * 1024
 QUESTION_DEADLINE_S = 5.0
+WAKE_S_MAX = 60.0
 ACCEPT_RETRY_S = 0.5
 ASKERS_MAX = 64
 
@@ -29,8 +31,9 @@ T = TypeVar("T")
 class Answerer:
     """Answers every process that may open the socket: only those of the data folder's owner can."""
 
-    def __init__(self, network: Network, path: Path) -> None:
-        """Set where to listen. A socket left by a dead supervisor is replaced."""
+    def __init__(self, network: Network, path: Path, listener: Listener | None = None) -> None:
+        """Set where to listen. Unless `listener` is there already, any socket is replaced."""
+        self._listener = listener
         self._network = network
         self._path = path
         self._limit = trio.CapacityLimiter(ASKERS_MAX)
@@ -46,7 +49,7 @@ class Answerer:
             answer: returns the answer to a question.
             task_status: started once questions are accepted.
         """
-        listener = await self._network.listen(str(self._path))
+        listener = self._listener or await self._network.listen(str(self._path))
         task_status.started()
         try:
             async with trio.open_nursery() as nursery:
@@ -81,7 +84,7 @@ async def ask(network: Network, path: Path, question: str) -> Answer:
         network: connects to it.
         path: the path of its socket.
         question: "status"; "screen" to wait until the cloud is up; "plan" after a change below the
-            data folder, to start and stop roles accordingly.
+            data folder, to start and stop roles accordingly; "wake" to start sleeping ones.
 
     Raises:
         ConnectionError: no supervisor is running, or it ended before it answered.
@@ -95,6 +98,12 @@ async def ask(network: Network, path: Path, question: str) -> Answer:
         raise ConnectionAbortedError("the supervisor broke off its answer") from error
     finally:
         await _close(stream)
+
+
+async def wake_roles(network: Network, folder: DataFolder) -> None:
+    """Have a cloud start its sleeping processes, if it is running, and wait for them."""
+    with trio.move_on_after(WAKE_S_MAX), suppress(ConnectionError):
+        await ask(network, folder.socket, "wake")
 
 
 def ask_running(folder: DataFolder, questions: Callable[[], Awaitable[T]]) -> T:

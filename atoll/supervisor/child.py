@@ -15,19 +15,22 @@ import trio
 from atoll.config import SupervisorSettings
 from atoll.data_folder import DataFolder
 from atoll.log import get_logger
-from atoll.registry import IDLING_ROLES
+from atoll.registry import CLIENTS_ROLE, IDLING_ROLES
 from atoll.role import LaunchSpec
 from atoll.roles import RoleInstance
+from atoll.supervisor.alarm import Alarm
 from atoll.supervisor.channel import Channel, Message, pair
 from atoll.supervisor.forks import ForkedProcess, fork
 from atoll.supervisor.hung import hang_up, waits
 from atoll.supervisor.policy import ALIVE, InstanceState, Liveness, Phase
-from atoll.supervisor.sockets import ListeningAddress
+from atoll.supervisor.sockets import Address
 from atoll.supervisor.starvation import Starvation
 from atoll.ticking import IDLE_TICK_S, note_activity, rest
+from atoll.together import cancel_when
 from atoll.world import Clock
 
 WATCH_INTERVAL_S = 0.25
+ALARM_INTERVAL_S = 1.0
 QUEUE_HOLD_S_MAX = 1.0
 LAST_WORDS_S = 1.0
 RELOAD_S_MAX = 10.0
@@ -71,11 +74,12 @@ class Child:
     def __init__(
         self,
         instance: RoleInstance,
-        addresses: Sequence[ListeningAddress],
+        addresses: Sequence[Address],
         settings: SupervisorSettings,
         clock: Clock,
         changed: Callable[[], None],
         cloud_starved_s: Callable[[float], float] = lambda _now_s: 0.0,
+        used: Callable[[], None] = lambda: None,
     ) -> None:
         """Prepare an instance whose first process is due at once.
 
@@ -86,9 +90,10 @@ class Child:
             clock: monotonic time.
             changed: called after every change of its state.
             cloud_starved_s: `Starvation.total_s` of all processes of the cloud.
+            used: called when its process reports that it has served clients of the store.
         """
         self.instance = instance
-        self.life = InstanceState.begin(clock.monotonic_s())
+        self.life = InstanceState.begin(clock.monotonic_s(), is_asleep=instance.starts_asleep)
         self.status: dict[str, object] = {}
         self.reason = ""
         self.is_retired = self.is_restarting = False
@@ -97,6 +102,9 @@ class Child:
         self._clock = clock
         self._changed = changed
         self._cloud_starved_s = cloud_starved_s
+        self._used = used
+        self._alarm = Alarm()
+        self._wanted = trio.Event()
         self._starved_at_entry_s = 0.0
         self._starvation: Starvation | None = None
         self._sockets: list[socket.socket] = []
@@ -123,7 +131,7 @@ class Child:
             surroundings: what all processes of the cloud have in common.
         """
         self.life = self.life.started(self._clock.monotonic_s())
-        self.reason, self.status = "", {}
+        self.reason, self.status, self._wanted = "", {}, trio.Event()
         try:
             self._process, self._channel = await self._spawn(surroundings)
         except OSError as error:
@@ -168,6 +176,35 @@ class Child:
         trio.lowlevel.spawn_system_task(_reap, process)
         return -signal.SIGKILL
 
+    async def wait_until_needed(self) -> None:
+        """Wait until a sleeping instance must run again."""
+
+        async def watch(sock: socket.socket) -> None:
+            await trio.lowlevel.wait_readable(sock)
+            self._wanted.set()
+
+        try:
+            self._open_sockets()
+        except OSError:
+            return  # the start tries again, and reports the error
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(cancel_when, self._wanted, nursery.cancel_scope)
+            for sock in self._sockets:
+                nursery.start_soon(watch, sock)
+            while self._clock.monotonic_s() < self._alarm.due_s:
+                await rest(ALARM_INTERVAL_S)
+            self._wanted.set()
+
+    def wake(self) -> None:
+        """End the instance's sleep, or else its next one, which may have begun unnoticed."""
+        if self.instance.may_sleep:
+            self._wanted.set()
+
+    def record_use(self) -> None:
+        """Record that the store has served clients."""
+        if self.instance.may_sleep:
+            self._alarm = self._alarm.used(self._clock.monotonic_s())
+
     async def enter(self) -> None:
         """Let the process enter its ``main``."""
         if self._channel is not None:
@@ -178,7 +215,10 @@ class Child:
 
     async def set_idle(self, *, idle: bool) -> None:
         """Notify the process that the node has become idle, or active."""
-        if self._channel is not None and self.instance.role in IDLING_ROLES:
+        is_concerned = self.instance.role in IDLING_ROLES or self.instance.may_sleep
+        if self._channel is not None and is_concerned:
+            if idle and not self.life.is_asleep:  # it has been awake for long since any `wake`
+                self._wanted = trio.Event()
             with trio.move_on_after(LAST_WORDS_S):
                 await self._channel.send({"idle": idle})
 
@@ -240,8 +280,7 @@ class Child:
     async def _spawn(self, around: ChildContext) -> tuple[trio.Process | ForkedProcess, Channel]:
         ours, theirs = pair()
         try:
-            if not self._sockets:
-                self._sockets = [address.open() for address in self._addresses]
+            self._open_sockets()
             sockets = tuple(sock.fileno() for sock in self._sockets)
             one = self.instance
             spec = LaunchSpec(
@@ -277,6 +316,8 @@ class Child:
         self._message_s = self._clock.monotonic_s()
         if "active" in message:
             note_activity()
+            if self.instance.role == CLIENTS_ROLE:
+                self._used()
         if "status" in message:
             self.status = message["status"]
         if "refused" in message:
@@ -327,7 +368,10 @@ class Child:
         now_s = self._clock.monotonic_s()
         stopping, settings = self._asked_to_stop, self._settings
         self.life = self.life.exited(now_s, exit_code, stopping=stopping, settings=settings)
-        if self.life.phase is Phase.WAITING:
+        if self.life.is_asleep:
+            self._alarm = self._alarm.fell_asleep(now_s)
+            self._log.info("stopped until it is needed again")
+        elif self.life.phase is Phase.WAITING:
             delay_s = self.life.due_s - now_s
             self.reason = self.reason or _how(exit_code)
             self._log.error("died", reason=self.reason, restart_in_s=round(delay_s, 3))
@@ -339,6 +383,10 @@ class Child:
             self._log.info("stopped", exit_code=exit_code)
         self._changed()
 
+    def _open_sockets(self) -> None:
+        if not self._sockets:
+            self._sockets = [address.open() for address in self._addresses]
+
     def _close_sockets(self) -> None:
         for sock in self._sockets:
             sock.close()
@@ -347,15 +395,16 @@ class Child:
     def report(self) -> dict[str, object]:
         """Return what `atoll status` shows about this instance."""
         now_s = self._clock.monotonic_s()
+        is_sleeping = self.life.is_asleep and self.life.phase not in ALIVE
         return {
             "name": self.instance.name,
             "role": self.instance.role,
-            "phase": self.life.phase.value,
+            "phase": (Phase.RUNNING if self.life.serves else self.life.phase).value,
             "since_s": round(now_s - self.life.since_s, 3),
             "pid": self.pid if self.life.phase in ALIVE else None,
             "deaths": self.life.deaths,
             "reason": self.reason,
-            "status": self.status,
+            "status": {"is_asleep": True} if is_sleeping else self.status,
         }
 
 

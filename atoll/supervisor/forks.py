@@ -18,11 +18,13 @@ import selectors
 import signal
 import socket
 import sys
+import traceback
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from subprocess import PIPE
+from typing import NoReturn
 
 import trio
 
@@ -109,9 +111,63 @@ async def fork(path: Path, spec: role.LaunchSpec) -> ForkedProcess:
         raise
 
 
+class ForkedServer:
+    """The process that forks roles, itself forked from the supervisor so that they share memory.
+
+    Create it before the event loop, any thread and any lock on the data folder. It ends with the
+    supervisor. Its children show the supervisor's command line.
+    """
+
+    def __init__(self, registry: str, *, large_pages: bool) -> None:
+        known = load_registry(registry)
+        for path in (*known.BOOTSTRAP, *known.CONFIG_SECTIONS.values()):
+            load(path)
+        _preload(registry, large_pages=large_pages)
+        sys.stdout.flush()
+        self._channel, theirs = socket.socketpair()
+        self._pid = os.fork()
+        if not self._pid:
+            _serve_forked(theirs)
+        theirs.close()
+
+    def listen(self, listener: socket.socket) -> None:
+        """Have it accept requests on a socket."""
+        socket.send_fds(self._channel, [b"\0"], [listener.fileno()])
+
+    def kill(self) -> None:
+        """Kill it. Its id cannot be reused before `wait`."""
+        self._channel.close()
+        os.kill(self._pid, signal.SIGKILL)
+
+    async def wait(self) -> None:
+        """Wait until it has ended."""
+        await trio.to_thread.run_sync(os.waitpid, self._pid, 0, abandon_on_cancel=True)
+
+
+def _serve_forked(channel: socket.socket) -> NoReturn:
+    try:
+        os.setpgid(0, 0)
+        os.dup2(channel.fileno(), 0)
+        channel.close()
+        os.closerange(max(STANDARD_STREAMS) + 1, os.sysconf("SC_OPEN_MAX"))
+        with socket.socket(fileno=os.dup(0)) as supervisor:
+            _, descriptors, _, _ = socket.recv_fds(supervisor, 1, 1)
+        if descriptors:  # otherwise the supervisor has failed to start
+            _Forks(socket.socket(fileno=descriptors[0])).run()
+    except Exception:
+        traceback.print_exc()
+    finally:
+        os._exit(0)
+
+
 @asynccontextmanager
 async def forking(
-    path: Path, registry: str, disk: Disk, *, large_pages: bool = False
+    path: Path,
+    registry: str,
+    disk: Disk,
+    *,
+    large_pages: bool = False,
+    server: ForkedServer | None = None,
 ) -> AsyncIterator[Path]:
     """Accept requests while the context is open; yield the socket's path. Early requests wait.
 
@@ -120,6 +176,7 @@ async def forking(
         disk: removes a socket left from an earlier run.
         large_pages: whether the interpreter's code is moved to large pages, which all forked
             processes share.
+        server: accepts the requests; by default a new program does.
     """
     disk.unlink(path)
     options = [_LARGE_PAGES] if large_pages else []
@@ -131,7 +188,9 @@ async def forking(
         except OSError as error:  # the first socket of a start; some file systems have none
             raise disk_error("create a Unix socket in the file system at", path, error) from error
         listener.listen(BACKLOG)
-        process = await trio.lowlevel.open_process(
+        if server is not None:
+            server.listen(listener)
+        process = server or await trio.lowlevel.open_process(
             [sys.executable, "-P", "-m", __name__, registry, str(listener.fileno()), *options],
             stdin=PIPE,
             pass_fds=(listener.fileno(),),
@@ -242,9 +301,9 @@ def _send_number(requester: socket.socket, number: int) -> None:
         return  # the asker is gone
 
 
-def main(registry: str, listener_fd: int, *options: str) -> None:
-    """Import the store's roles, then accept requests."""
-    if _LARGE_PAGES in options:
+def _preload(registry: str, *, large_pages: bool) -> None:
+    """Import the store's roles."""
+    if large_pages:
         use_large_pages()
     known = load_registry(registry)
     roles = [path for name, path in known.ROLES.items() if name not in _OF_SERVICES]
@@ -252,6 +311,11 @@ def main(registry: str, listener_fd: int, *options: str) -> None:
         load(path)
     gc.collect()
     gc.freeze()
+
+
+def main(registry: str, listener_fd: int, *options: str) -> None:
+    """Import the store's roles, then accept requests."""
+    _preload(registry, large_pages=_LARGE_PAGES in options)
     _Forks(socket.socket(fileno=listener_fd)).run()
 
 

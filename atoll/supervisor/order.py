@@ -46,7 +46,7 @@ def may_stop(
 def is_up(instances: Iterable[RoleInstance], lives: Mapping[str, InstanceState]) -> bool:
     """Return whether the cloud serves: all instances were tried, and each needed role has one."""
     instances = list(instances)
-    running = {one.role for one in instances if lives[one.name].phase is Phase.RUNNING}
+    running = {one.role for one in instances if lives[one.name].serves}
     needed = {one.role for one in instances if one.is_missed}
     return all(life.tried for life in lives.values()) and running >= needed
 
@@ -56,14 +56,14 @@ def missing_roles(
 ) -> list[str]:
     """Return the needed roles of which no instance runs."""
     needed = [one for one in instances if one.is_missed]
-    running = {one.role for one in needed if lives[one.name].phase is Phase.RUNNING}
+    running = {one.role for one in needed if lives[one.name].serves}
     return sorted({one.role for one in needed} - running)
 
 
 def serves_in_part(instances: Iterable[RoleInstance], lives: Mapping[str, InstanceState]) -> bool:
     """Return whether the needed roles that must not be late serve, and there are such roles."""
     prompt = [one for one in instances if one.is_missed and not one.may_be_late]
-    running = {one.role for one in prompt if lives[one.name].phase is Phase.RUNNING}
+    running = {one.role for one in prompt if lives[one.name].serves}
     return bool(prompt) and running == {one.role for one in prompt}
 
 

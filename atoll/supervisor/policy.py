@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from atoll.config import SupervisorSettings
 from atoll.invariant import invariant
-from atoll.roles import EXIT_REFUSED
+from atoll.roles import EXIT_ASLEEP, EXIT_REFUSED
 
 
 class Phase(enum.Enum):
@@ -38,6 +38,8 @@ class InstanceState:
         deaths: all deaths without a request to stop.
         tried: whether it has been ready, died or refused since the cloud started. Until then, the
             instances that come after it wait.
+        is_asleep: whether its next process is started on demand instead of at `due_s`. This stays
+            true until that process is ready or has died.
     """
 
     phase: Phase
@@ -46,11 +48,17 @@ class InstanceState:
     deaths_in_row: int = 0
     deaths: int = 0
     tried: bool = False
+    is_asleep: bool = False
+
+    @property
+    def serves(self) -> bool:
+        """Whether a client gets an answer, if need be after waiting for a process to wake."""
+        return self.phase is Phase.RUNNING or self.is_asleep
 
     @classmethod
-    def begin(cls, now_s: float) -> InstanceState:
-        """Return the state of a new instance, whose first process is due at once."""
-        return cls(Phase.WAITING, now_s, now_s)
+    def begin(cls, now_s: float, *, is_asleep: bool = False) -> InstanceState:
+        """Return the state of a new instance, whose first process is due at once, or on demand."""
+        return cls(Phase.WAITING, now_s, now_s, tried=is_asleep, is_asleep=is_asleep)
 
     def started(self, now_s: float) -> InstanceState:
         """Return the state after a process was started."""
@@ -64,14 +72,14 @@ class InstanceState:
         """
         if self.phase is not Phase.STARTING:
             return self
-        return replace(self, phase=Phase.RUNNING, since_s=now_s, tried=True)
+        return replace(self, phase=Phase.RUNNING, since_s=now_s, tried=True, is_asleep=False)
 
     def held(self) -> InstanceState:
         """Return the state after the kernel kept a killed process from ending.
 
         Other instances then no longer wait for this one to become ready.
         """
-        return replace(self, tried=True)
+        return replace(self, tried=True, is_asleep=False)
 
     def exited(
         self, now_s: float, exit_code: int, *, stopping: bool, settings: SupervisorSettings
@@ -86,20 +94,21 @@ class InstanceState:
             settings: how long to wait.
         """
         invariant(self.phase in ALIVE, "only a process can exit", phase=self.phase)
+        ended = replace(self, since_s=now_s, tried=True, is_asleep=False)
         if stopping:
-            return replace(self, phase=Phase.STOPPED, since_s=now_s, tried=True)
+            return replace(ended, phase=Phase.STOPPED)
         if exit_code == EXIT_REFUSED:
-            return replace(self, phase=Phase.REFUSED, since_s=now_s, tried=True)
+            return replace(ended, phase=Phase.REFUSED)
+        if exit_code == EXIT_ASLEEP and self.phase is Phase.RUNNING:
+            return replace(ended, phase=Phase.WAITING, deaths_in_row=0, is_asleep=True)
         stable = self.phase is Phase.RUNNING and now_s - self.since_s >= settings.stable_s
         deaths_in_row = 1 if stable else self.deaths_in_row + 1
         return replace(
-            self,
+            ended,
             phase=Phase.WAITING,
-            since_s=now_s,
             due_s=now_s + restart_delay_s(deaths_in_row, settings),
             deaths_in_row=deaths_in_row,
             deaths=self.deaths + 1,
-            tried=True,
         )
 
     def stopped(self, now_s: float) -> InstanceState:
@@ -107,7 +116,7 @@ class InstanceState:
         invariant(self.phase not in ALIVE, "a process is stopped first", phase=self.phase)
         if self.phase in OVER:
             return self
-        return replace(self, phase=Phase.STOPPED, since_s=now_s, tried=True)
+        return replace(self, phase=Phase.STOPPED, since_s=now_s, tried=True, is_asleep=False)
 
 
 def restart_delay_s(deaths_in_row: int, settings: SupervisorSettings) -> float:

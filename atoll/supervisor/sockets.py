@@ -8,8 +8,10 @@ queue.
 from __future__ import annotations
 
 import socket
+from typing import NamedTuple, TypeAlias
 
 from atoll.errors import OperatorError
+from atoll.world.real_network import listening_socket
 
 
 class ListeningAddress:
@@ -85,3 +87,19 @@ class ListeningAddress:
             sock.close()
             raise
         return sock
+
+
+class UnixAddress(NamedTuple):
+    """The path of a socket in the data folder, which the folder's lock reserves."""
+
+    path: str
+
+    def open(self) -> socket.socket:
+        """Return a new listening socket, non-blocking, in place of any former; raises OSError."""
+        return listening_socket(self.path)
+
+    def close(self) -> None:
+        """Release nothing."""
+
+
+Address: TypeAlias = ListeningAddress | UnixAddress

@@ -13,20 +13,21 @@ import trio
 
 from atoll import metrics
 from atoll.cluster import FILE_NAME as CLUSTER_FILE
-from atoll.config import Config, LogSettings, ProcessSettings, ServerSettings
+from atoll.config import Config, LogSettings, MetricsSettings, ProcessSettings, ServerSettings
 from atoll.control.location import settle
 from atoll.control.settings import ControlSettings
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError
 from atoll.log import use_files
+from atoll.metrics.location import metrics_folder
 from atoll.node_tls import with_node_certificate
 from atoll.privileges.handover import Handover, hand_over
 from atoll.registry import load, load_registry
 from atoll.roles import Bootstrap, Prepare, ReadAgain
-from atoll.supervisor.forks import forking
+from atoll.supervisor.forks import ForkedServer, forking
 from atoll.supervisor.lock import HeldError, Lock, clear_leftovers
 from atoll.supervisor.node_list import read_nodes
-from atoll.supervisor.sockets import ListeningAddress
+from atoll.supervisor.sockets import Address, ListeningAddress, UnixAddress
 from atoll.supervisor.supervise import Launcher, Supervisor
 from atoll.ticking import share_ticks
 from atoll.world import World
@@ -64,6 +65,7 @@ async def supervise(
     reloads: list[ReadAgain] | None = None,
     forks: Path | None = None,
     launcher: Launcher | None = None,
+    fork_server: ForkedServer | None = None,
 ) -> None:
     """Start a cloud and return when it has stopped.
 
@@ -74,6 +76,7 @@ async def supervise(
         stopping: if given, setting it stops the cloud; otherwise signals do.
         reloads: if given, receives a function that makes all processes read files again.
         forks: socket of the process that forks roles, if there is one.
+        fork_server: becomes that process otherwise, instead of a new program.
 
     Raises:
         AlreadyRunningError: a cloud already runs on this folder.
@@ -90,7 +93,7 @@ async def supervise(
         stack.callback(lock.release)
         use_files(config[LogSettings], folder)
         await clear_leftovers(folder.role_locks, world.clock, settings.stop_deadline_s)
-        addresses: dict[str, ListeningAddress] = {}
+        addresses: dict[str, Address] = {}
         if settings.nodes is None:
             config = _resolved(config, addresses)
         else:
@@ -106,7 +109,7 @@ async def supervise(
         handover = stack.enter_context(hand_over(config, folder, is_new=is_new))
         large_pages = config[ProcessSettings].large_pages
         forked = (
-            forking(folder.forks, registry, world.disk, large_pages=large_pages)
+            forking(folder.forks, registry, world.disk, large_pages=large_pages, server=fork_server)
             if forks is None or settings.nodes is not None  # nodes look for it in this folder
             else nullcontext(forks)
         )
@@ -114,7 +117,7 @@ async def supervise(
             plan = partial(
                 world.threads.run, _plan, config, folder, world, registry, addresses, handover
             )
-            metrics.clear(folder.metrics)
+            metrics.clear(metrics_folder(config, folder.root))
             supervisor = Supervisor(
                 config,
                 folder,
@@ -131,6 +134,8 @@ async def supervise(
             if reloads is not None:
                 reloads.append(partial(_reload, supervisor))
             await supervisor.run(stopping)
+        if config[MetricsSettings].folder:  # its files may take memory
+            metrics.clear(metrics_folder(config, folder.root))
         for address in addresses.values():
             address.close()
 
@@ -149,7 +154,7 @@ def _raise_descriptor_limit() -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
 
 
-def _resolved(config: Config, addresses: dict[str, ListeningAddress]) -> Config:
+def _resolved(config: Config, addresses: dict[str, Address]) -> Config:
     """Reserve the store's address; return the values that only this machine could determine."""
     server = config[ServerSettings]
     address = ListeningAddress(server.listen, server.backlog, "--listen ")
@@ -161,7 +166,7 @@ def _resolved(config: Config, addresses: dict[str, ListeningAddress]) -> Config:
 
 
 def _resolve_control(
-    config: Config, asked: ServerSettings, addresses: dict[str, ListeningAddress]
+    config: Config, asked: ServerSettings, addresses: dict[str, Address]
 ) -> Config:
     """Return the configuration with the real port of the services, if a free one was requested."""
     control = config[ControlSettings]
@@ -191,7 +196,7 @@ def _plan(
     folder: DataFolder,
     world: World,
     registry: str,
-    addresses: dict[str, ListeningAddress],
+    addresses: dict[str, Address],
     handover: Handover,
 ) -> Bootstrap:
     """Prepare the data folder and the addresses. This formats new devices, so it needs a thread."""
@@ -218,9 +223,7 @@ def _prepare(config: Config, folder: DataFolder, world: World, registry: str) ->
     )
 
 
-def _reserve_for_nodes(
-    addresses: dict[str, ListeningAddress], names: Iterable[str], config: Config
-) -> None:
+def _reserve_for_nodes(addresses: dict[str, Address], names: Iterable[str], config: Config) -> None:
     """Reserve addresses that nodes will listen on, so that no request for a free port gets one."""
     for name in set(names) - set(addresses):
         # A node reports its own address as in use, and the bootstrap refuses a malformed one.
@@ -228,9 +231,7 @@ def _reserve_for_nodes(
             addresses[name] = ListeningAddress(name, config[ServerSettings].backlog)
 
 
-def _reserve(
-    addresses: dict[str, ListeningAddress], bootstrap: Bootstrap, config: Config
-) -> list[str]:
+def _reserve(addresses: dict[str, Address], bootstrap: Bootstrap, config: Config) -> list[str]:
     """Reserve the addresses that instances use, unless they already are; return the problems.
 
     Nodes without services may share a machine, so a forwarder's address need not be free.
@@ -241,6 +242,8 @@ def _reserve(
     backlog, problems = config[ServerSettings].backlog, []
     for instance in bootstrap.instances:
         for index, name in enumerate(instance.listen):
+            if "/" in name:
+                addresses[name] = UnixAddress(name)
             if name in addresses:
                 continue
             flag = flags.get(name, "--set bus.listen=" if index else _CONTROL_FLAG)

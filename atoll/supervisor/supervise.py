@@ -14,8 +14,10 @@ from atoll import BUILD_KIND, linux
 from atoll.config import Config, LogSettings, MetricsSettings, ServerSettings, SupervisorSettings
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError
+from atoll.freed_memory import release_freed_memory
 from atoll.log import get_logger
 from atoll.metrics import Metrics
+from atoll.metrics.location import metrics_folder
 from atoll.metrics.retrying_publisher import RetryingPublisher
 from atoll.metrics.table import MASTER_KEY_AT_RISK, ROLE_DEATHS, ROLE_RUNNING
 from atoll.privileges.handover import Handover
@@ -25,17 +27,16 @@ from atoll.supervisor.answer import Answer, Answerer
 from atoll.supervisor.child import WATCH_INTERVAL_S, Child, ChildContext
 from atoll.supervisor.log_file import limit_log_file, log_files, open_again
 from atoll.supervisor.policy import OVER, InstanceState, Phase
-from atoll.supervisor.sockets import ListeningAddress
+from atoll.supervisor.sockets import Address
 from atoll.supervisor.starvation import Starvation
 from atoll.supervisor.terminal import Terminal
-from atoll.ticking import IDLE_TICK_S, activity_count, note_activity, rest, set_idle
+from atoll.ticking import IDLE_AFTER_S, IDLE_TICK_S, activity_count, note_activity, rest, set_idle
 from atoll.transit import Transit, TransitSettings
 from atoll.version import full_version
 from atoll.world import DiskError, World
 
 NAME = "supervisor"
 TEND_INTERVAL_S = 1.0
-IDLE_AFTER_S = 15.0
 RESTART_DELAY_S = 0.5
 """Lets the answer to a request for a restart reach the other node."""
 
@@ -60,7 +61,7 @@ class Supervisor:
         *,
         bootstrap: Bootstrap,
         plan: Callable[[], Awaitable[Bootstrap]],
-        addresses: Mapping[str, ListeningAddress],
+        addresses: Mapping[str, Address],
         registry: str,
         announce: Callable[[], None],
         forks: Path | None = None,
@@ -125,7 +126,19 @@ class Supervisor:
             self._world.clock,
             self._changed,
             self._starvation.total_s,
+            self._record_use,
         )
+
+    def _record_use(self) -> None:
+        for child in self._children.values():
+            child.record_use()
+
+    async def _wake(self) -> None:
+        """Start the instances that have fallen asleep; return when each is ready or has failed."""
+        sleepers = [child for child in self._children.values() if child.instance.may_sleep]
+        for child in sleepers:
+            child.wake()
+        await self._until(lambda: not any(child.life.is_asleep for child in sleepers))
 
     def _pids(self) -> list[int]:
         return [os.getpid(), *(child.pid for child in self._children.values() if child.pid)]
@@ -151,6 +164,7 @@ class Supervisor:
             nursery.start_soon(self._come_up)
             nursery.start_soon(self._tend)
             nursery.start_soon(self._follow_activity)
+            nursery.start_soon(release_freed_memory)
             async with trio.open_nursery() as lives:
                 self._lives_nursery = lives
                 for child in self._children.values():
@@ -219,6 +233,7 @@ class Supervisor:
 
         async with self._reloading, trio.open_nursery() as nursery:
             self._handover.before_reload()
+            await self._wake()  # so that an error in a file is reported now
             open_again(self._log_files)
             for child in self._children.values():
                 nursery.start_soon(tell, child)
@@ -243,6 +258,7 @@ class Supervisor:
             child = self._children.get(one.name)
             if child is not None and child.life.phase not in OVER:
                 child.instance = one
+                child.wake()
                 continue
             child = self._children[one.name] = self._child(one)
             self._lives_nursery.start_soon(self._live, child)
@@ -269,9 +285,7 @@ class Supervisor:
     async def _live(self, child: Child) -> None:
         """Run the successive processes of an instance."""
         while True:
-            wait_s = child.life.due_s - self._world.clock.monotonic_s()
-            with trio.move_on_after(max(wait_s, 0)):
-                await self._until(lambda: self._stopping or child.is_retired)
+            await self._wait_for_start(child)
             if self._stopping or child.is_retired:
                 break
             async with trio.open_nursery() as nursery:
@@ -286,6 +300,21 @@ class Supervisor:
             self._lives_nursery.start_soon(self._live, successor)
         elif child.is_retired and self._children.get(child.instance.name) is child:
             del self._children[child.instance.name]
+
+    async def _wait_for_start(self, child: Child) -> None:
+        """Wait until the next process of an instance is due, or none must be started any more."""
+
+        async def give_up() -> None:
+            await self._until(lambda: self._stopping or child.is_retired)
+            nursery.cancel_scope.cancel()
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(give_up)
+            if child.life.is_asleep:
+                await child.wait_until_needed()
+            else:
+                await trio.sleep(max(child.life.due_s - self._world.clock.monotonic_s(), 0))
+            nursery.cancel_scope.cancel()
 
     async def _guide(self, child: Child) -> None:
         """Let a process enter when the instances before it are ready.
@@ -341,7 +370,7 @@ class Supervisor:
     def _late(self) -> str:
         """Return the names of the instances that are not running."""
         lives = self._lives
-        return ", ".join(name for name in lives if lives[name].phase is not Phase.RUNNING)
+        return ", ".join(name for name in lives if not lives[name].serves)
 
     def _screen(self) -> dict[str, object]:
         """Return the start screen, the settings, and the needed roles that do not run."""
@@ -395,6 +424,8 @@ class Supervisor:
             return self._screen()
         if question == "reload":
             return {"failures": await self.reload()}
+        if question == "wake":
+            await self._wake()
         if question == "plan":
             try:
                 await self._plan_again()
@@ -441,11 +472,12 @@ class Supervisor:
         """Publish the supervisor's own metrics and keep the log file within its limit."""
         await self._until(lambda: self._is_up)
         metrics = Metrics()
-        publisher = RetryingPublisher(self._world.disk, metrics, self._folder.metrics, NAME)
+        folder = metrics_folder(self._config, self._folder.root)
+        publisher = RetryingPublisher(self._world.disk, metrics, folder, NAME)
         running, deaths = metrics.gauge(ROLE_RUNNING), metrics.counter(ROLE_DEATHS)
         while True:
             for name, child in self._children.items():
-                running[name,] = float(child.life.phase is Phase.RUNNING)
+                running[name,] = float(child.life.serves)
                 deaths[name,] = child.life.deaths
             is_at_risk = self._transit.problem or self._transit.warning
             metrics.gauge(MASTER_KEY_AT_RISK)[()] = float(bool(is_at_risk))

@@ -17,11 +17,12 @@ import click
 import trio
 
 from atoll import log as logging
-from atoll.config import LogSettings
+from atoll.config import LogSettings, ProcessSettings, SupervisorSettings
 from atoll.console import Progress, progress
 from atoll.errors import OperatorError, explain
 from atoll.supervisor.answer import ask, ask_running
 from atoll.supervisor.detach import Parent, detach
+from atoll.supervisor.forks import ForkedServer
 from atoll.supervisor.lock import holder
 from atoll.supervisor.start import AlreadyRunningError, prepare_process, supervise
 from atoll.supervisor.supervise import NAME, StartError
@@ -101,7 +102,11 @@ def _run(
     try:
         logging.configure(request.config[LogSettings], NAME, world.clock)
         prepare_process(world)
-        failure = trio.run(_serve, request, world, notes, parent, restart)
+        fork_server = None
+        if request.config[SupervisorSettings].save_memory:
+            large_pages = request.config[ProcessSettings].large_pages
+            fork_server = ForkedServer(request.registry, large_pages=large_pages)
+        failure = trio.run(_serve, request, world, notes, parent, restart, fork_server)
     except _FAILURES as error:
         failure = error
     if failure is None:
@@ -124,6 +129,7 @@ async def _serve(
     notes: Sequence[str],
     parent: Parent | None,
     restart: Restart | None,
+    fork_server: ForkedServer | None,
 ) -> Exception | None:
     """Supervise the cloud; return the error that kept it from starting, if any."""
     is_up, failure = trio.Event(), None
@@ -145,6 +151,7 @@ async def _serve(
                 registry=request.registry,
                 announce=announce,
                 launcher=restart.answer if restart else None,
+                fork_server=fork_server,
             )
         except _FAILURES as error:
             failure = error

@@ -109,6 +109,11 @@ class ServiceApp(Generic[S]):
         unknown = {route.permission for route in service.routes} - set(rules)
         invariant(not unknown, "every permission has a rule", unknown=sorted(unknown))
 
+    async def finish_work(self) -> bool:
+        """Return whether the service lets the process exit; see `Service.finish_work`."""
+        finish = self._service.finish_work
+        return finish is not None and await finish(self.state)
+
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Answer a request. On cancel: a change under way is completed, but its answer is lost."""
         request = Request(scope, receive)

@@ -80,6 +80,8 @@ class Service(Generic[S]):
             that are not metered one by one; see `atoll.usage.count_by_project`.
         agents: address on the bus → function that answers the service's agents there.
         duties: its background work, which starts once all services are open.
+        finish_work: called before an unused process exits (`atoll.control.sleep`); returns
+            whether the service can do without one until its next request. By default it cannot.
         authenticate: only for the service that authenticates callers for all services: returns the
             caller, given the request and the type of the requested service.
         login_path: the path for logging in, only for that service.
@@ -104,6 +106,7 @@ class Service(Generic[S]):
     quotas: Mapping[str, int] = field(default_factory=dict)
     agents: Mapping[str, Answer[S]] = field(default_factory=dict)
     duties: Sequence[Duty[S]] = ()
+    finish_work: Callable[[S], Awaitable[bool]] | None = None
     authenticate: Authenticate[S] | None = None
     login_path: str = ""
     counts: Mapping[str, Executable] = field(default_factory=dict)

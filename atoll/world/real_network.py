@@ -237,6 +237,26 @@ def _reasons(error: OSError) -> Iterator[str]:
         yield error.strerror or str(error)
 
 
+def listening_socket(address: str) -> socket.socket:
+    """Return a non-blocking socket for `RealNetwork.listen`; raises OSError."""
+    with _resolve(address) as (family, target):
+        sock = socket.socket(family)
+        try:
+            if isinstance(target, str):
+                Path(target).unlink(missing_ok=True)
+            else:
+                sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            sock.bind(target)
+            if isinstance(target, str):
+                share(Path(address))
+            sock.listen(LISTEN_BACKLOG)
+            sock.setblocking(False)
+        except BaseException:
+            sock.close()
+            raise
+    return sock
+
+
 class RealNetwork:
     """Unix and TCP sockets."""
 
@@ -261,20 +281,6 @@ class RealNetwork:
 
     async def listen(self, address: str) -> Listener:
         """Listen. A socket left by a dead process is replaced."""
-        with _resolve(address) as (family, target):
-            sock = socket.socket(family)
-            try:
-                if isinstance(target, str):
-                    Path(target).unlink(missing_ok=True)
-                else:
-                    sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-                sock.bind(target)
-                if isinstance(target, str):
-                    share(Path(address))
-                sock.listen(LISTEN_BACKLOG)
-                sock.setblocking(False)
-            except BaseException:
-                sock.close()
-                raise
+        sock = listening_socket(address)
         await trio.lowlevel.checkpoint()
         return SocketListener(sock)

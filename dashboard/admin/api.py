@@ -306,6 +306,15 @@ async def open_admin(context: ServiceContext) -> AsyncIterator[Admin]:
         nursery.cancel_scope.cancel()
 
 
+async def finish_work(admin: Admin) -> bool:
+    """Do now what the duties leave out during the first minutes of a process."""
+    await admin.audit.collect()
+    await admin.performance.sample()
+    await admin.performance.save(0)
+    await admin.sample()
+    return True
+
+
 async def purge(admin: Admin, project_id: str) -> None:
     """Forget when the keys of a deleted project were used."""
     records = admin.context.store.service(key_usage.SERVICE)
@@ -320,4 +329,5 @@ SERVICE: Service[Admin] = Service(
     error_body=plain_body,
     schema=SCHEMA,
     purge=purge,
+    finish_work=finish_work,
 )

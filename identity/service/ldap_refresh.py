@@ -42,7 +42,7 @@ async def refresh(identity: Identity) -> Report:
         except DirectoryError:  # it is already logged
             report["silent"] += 1
 
-    domains = await identity.read(_domains)
+    domains = await identity.read(ldap_domains)
     identity.directories.close(but=domains)
     async with trio.open_nursery() as nursery:
         for domain_id in domains:
@@ -50,7 +50,7 @@ async def refresh(identity: Identity) -> Report:
     return report
 
 
-def _domains(tx: Transaction) -> list[str]:
+def ldap_domains(tx: Transaction) -> list[str]:
     """Return the domains that have their own server."""
     query = select(domain_options.c.domain_id).where(domain_options.c.option == "driver")
     ids = tx.connection.scalars(query).all()

@@ -14,6 +14,7 @@ from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError
 from atoll.exposures import ADDRESS, ROLE, Exposure
 from atoll.failures import Failure
+from atoll.supervisor.answer import wake_roles
 from atoll.supervisor.lock import holder
 from atoll.together import together
 from storage.administration.calls import ask_own
@@ -140,6 +141,7 @@ async def _services(running: Running) -> list[Exposure]:
     node = running.config, primary_folder(running.data), running.world
     if not has_bus(*node):
         return []
+    await wake_roles(running.world.network, DataFolder(running.data))
     try:
         async with open_agent_bus(ROLE, *node) as bus:
             reply = await bus.call(ADDRESS, {}, deadline_s=SERVICES_DEADLINE_S)

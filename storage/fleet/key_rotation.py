@@ -11,6 +11,7 @@ from atoll.cluster import SECRET_SIZE_BYTES, Cluster, require_cluster
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError
 from atoll.registry import USERS, load
+from atoll.supervisor.answer import wake_roles
 from storage.fleet.registrar import own_address
 from storage.model.features import KEY_ROTATION
 from storage.node.change import owners_of
@@ -147,6 +148,7 @@ def _progress(cluster: Cluster) -> str:
 async def _wait_for_identity(running: Running) -> None:
     arguments = running.data, running.node.secret, running.config, running.world
     sources = [load(path)(*arguments) for path in USERS]
+    await wake_roles(running.world.network, DataFolder(running.data))
     deadline = trio.current_time() + IDENTITY_DEADLINE_S
     while any(source.has_retired_keys() for source in sources):
         if trio.current_time() > deadline:

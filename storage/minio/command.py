@@ -21,6 +21,7 @@ from storage.minio.environment import (
     translate,
     warn,
 )
+from storage.minio.resting import resting_settings
 from storage.minio.volumes import (
     SUBFOLDER,
     choose_folder,
@@ -82,6 +83,7 @@ def server(
         environment["ATOLL_BUCKETS"] = ",".join([environment["ATOLL_BUCKETS"], *_buckets(folder)])
         folder /= SUBFOLDER
     warn_unless_persistent(folder)
+    settings |= resting_settings(folder)
     settings |= {"log.level": "warning"} if quiet else {}
     settings |= {"log.format": "json"} if as_json else {}
     given = (*(f"{name}={json.dumps(value)}" for name, value in settings.items()), *assignments)

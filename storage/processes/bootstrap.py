@@ -4,10 +4,18 @@ from __future__ import annotations
 
 import re
 import shlex
+from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from atoll.cluster import create_cluster, read_cluster, write_cluster
-from atoll.config import Config, DeviceSettings, PlacementSettings, ServerSettings
+from atoll.config import (
+    Config,
+    DeviceSettings,
+    PlacementSettings,
+    ServerSettings,
+    SupervisorSettings,
+)
 from atoll.control.addresses import origin_of, own_authority
 from atoll.errors import RefusedError
 from atoll.feature_record import activate_all, refuse_newer_record
@@ -68,7 +76,9 @@ def prepare(config: Config, data: Path, world: World) -> Bootstrap:
     cluster = read_cluster(world.disk, data)
     moved = locate_devices(world, folder, cluster.cluster_id, numbers) if cluster else []
     notes = (*moved, *redundancy_notes(rings))
-    return Bootstrap(_instances(config, numbers, identity), screen, notes)
+    instances = _instances(config, numbers, identity)
+    volumes = _volume_instance(config, folder, world.disk, instances[: len(numbers)])
+    return Bootstrap((*instances, volumes), screen, notes)
 
 
 def refuse_lost_cluster(disk: Disk, data: Path) -> None:
@@ -178,8 +188,18 @@ def _instances(
         RoleInstance("worker", f"worker-{index}", index, after + first * bool(index), listen)
         for index in range(config[ServerSettings].workers)
     )
-    volumes = RoleInstance("nbd", "nbd", 0, after, is_missed=False)
-    return (*disks, *workers, RoleInstance("keeper", "keeper", 0, after), volumes)
+    return (*disks, *workers, RoleInstance("keeper", "keeper", 0, after))
+
+
+def _volume_instance(
+    config: Config, folder: StorageFolder, disk: Disk, disks: Sequence[RoleInstance]
+) -> RoleInstance:
+    """Plan the process for volumes. Once it has been used, it has background work."""
+    instance = RoleInstance("nbd", "nbd", 0, tuple(one.name for one in disks), is_missed=False)
+    if not config[SupervisorSettings].save_memory:
+        return instance
+    is_unused = folder.volumes.name not in disk.entries(folder.root)
+    return replace(instance, listen=(str(folder.volume_control),), starts_asleep=is_unused)
 
 
 def start_screen(

@@ -20,6 +20,7 @@ from atoll.log import get_logger
 from atoll.metrics import exposition
 from atoll.metrics import read as read_metric
 from atoll.metrics.access import read_access
+from atoll.metrics.location import metrics_folder
 from atoll.oidc import load_providers
 from atoll.oidc.settings import OidcSettings
 from atoll.registry import USERS, load
@@ -251,7 +252,7 @@ def _open(
         swift,
         s3,
         s3.addressing.bucket_of_host,
-        partial(exposition, DataFolder(context.data).metrics),
+        partial(exposition, metrics_folder(config, context.data)),
         swift.claims,
         Relay(iam, config, secret, world, context.data),
         node.clock,
@@ -266,14 +267,13 @@ def _open(
 
 
 def _cluster_view(context: RoleContext, node: Node) -> ClusterView:
-    folder = DataFolder(context.data)
-    s3_requests = partial(read_metric, folder.metrics, S3_REQUESTS)
-    return ClusterView(node, ask_supervisor(context.world, folder), s3_requests)
+    s3_requests = partial(read_metric, metrics_folder(context.config, context.data), S3_REQUESTS)
+    return ClusterView(node, ask_supervisor(context.world, DataFolder(context.data)), s3_requests)
 
 
 def _local_view(context: RoleContext, node: Node) -> LocalView:
     hasher = PathHasher(bytes.fromhex(node.cluster.hash_salt))
-    read = partial(read_metric, DataFolder(context.data).metrics)
+    read = partial(read_metric, metrics_folder(context.config, context.data))
     return LocalView(context.world, StorageFolder(context.data), hasher, read)
 
 

@@ -1,7 +1,8 @@
 """The process of the `nbd` role: it serves volumes, and keeps the node's open segments.
 
 Guests come back by themselves when it was killed, and find everything that was acknowledged. It
-opens nothing, and imports little, until somebody first asks it something.
+opens nothing, and imports little, until somebody first asks it something. With
+`supervisor.save_memory`, it is not even started before that.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ import trio
 from atoll.roles import RoleContext
 from atoll.supervisor.answer import Answer, Answerer
 from atoll.ticking import note_activity
+from atoll.world.real import SocketListener
 from storage.data_folder import StorageFolder
 
 
@@ -41,7 +43,9 @@ async def main(context: RoleContext) -> None:
     async with trio.open_nursery() as serving, trio.open_nursery() as asking:
         if folder.volumes.exists():
             await wake()
-        await asking.start(Answerer(context.world.network, folder.volume_control).run, answer)
+        listener = SocketListener(context.sockets[0]) if context.sockets else None
+        answerer = Answerer(context.world.network, folder.volume_control, listener)
+        await asking.start(answerer.run, answer)
         context.ready()
         await context.stopping.wait()
         asking.cancel_scope.cancel()

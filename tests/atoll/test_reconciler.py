@@ -27,3 +27,21 @@ async def test_duties(nursery: trio.Nursery, autojump_clock: object) -> None:
     await trio.sleep(1)
     assert duties.status() == {"mend": {"mended": 3, "age_s": 0}}
     assert [round(at - began) for at in runs] == [0, 60, 61]
+
+
+async def test_run_all_does_not_count_a_run_that_had_begun(nursery, autojump_clock):
+    async def copy():
+        seen = len(changes)
+        await trio.sleep(5)
+        if not seen:
+            raise RuntimeError("nothing to copy")
+        return {"copied": seen}
+
+    changes, duties = ["first"], Duties(real_world())
+    duties.add("copy", copy, interval_s=3600)
+    nursery.start_soon(duties.run)
+    await trio.sleep(1)
+    changes.append("second")
+    assert await duties.run_all() == {"copy": {"copied": 2}}
+    changes.clear()
+    assert await duties.run_all() is None

@@ -10,10 +10,10 @@ from typing import Final
 import trio
 
 from atoll.config import DeviceSettings, MetricsSettings, ProcessSettings
-from atoll.data_folder import DataFolder
 from atoll.large_pages import extend_heap
 from atoll.log import get_logger
 from atoll.metrics import Metrics
+from atoll.metrics.location import metrics_folder
 from atoll.node_tls import NodesSettings
 from atoll.roles import RoleContext
 from atoll.status import MEASURES
@@ -112,7 +112,7 @@ async def serve(context: RoleContext, task_status: trio.TaskStatus[Answering]) -
             nursery.start_soon(drop_scratch, volumes, exports)
             if config[MetricsSettings].enabled:
                 nursery.start_soon(count_backups, world, node, context.metrics)
-                folder = DataFolder(data).metrics
+                folder = metrics_folder(config, data)
                 nursery.start_soon(
                     publish_activity, volumes, exports, folder, context.name, busiest
                 )
