@@ -227,12 +227,12 @@ def _open(
         EncryptionByDefault(configurations, keyring, world),
         realms,
         suspended,
+        s3_settings.keep_deleted_days,
     )
     principals, iam = _open_iam(context, node, users, others, suspended, usage)
-    multipart = Multipart(world, node.clock, node.store, config[MultipartSettings])
     s3 = S3App(
         node.store,
-        multipart,
+        Multipart(world, node.clock, node.store, config[MultipartSettings]),
         principals,
         s3_settings,
         world,

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping
 
 from atoll.aws.xml import Element
+from storage.s3.bucket_details import history_headers
 from storage.s3.documents import allow_only, parse_document, read_body
 from storage.s3.errors import S3Error
 from storage.s3.marks import OBJECT_LOCK, ON, VERSIONING
@@ -49,12 +50,14 @@ class BucketStatus:
 
     def __init__(self, services: Services) -> None:
         self._engine = services.engine
+        self._day_s = services.settings.lifecycle_day_s
         self._document_bytes_max = services.settings.document_bytes_max
 
     async def versioning(self, request: Request) -> Response:
         """GetBucketVersioning. The document is empty if versioning was never enabled."""
         status = request.existing.values.get(VERSIONING)
-        return document("VersioningConfiguration", (("Status", status),))
+        headers = history_headers(self._engine, request, self._day_s)
+        return document("VersioningConfiguration", (("Status", status),), *headers)
 
     async def set_versioning(self, request: Request) -> Response:
         """PutBucketVersioning.

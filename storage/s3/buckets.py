@@ -27,6 +27,8 @@ from storage.s3.access.granting import WITHOUT_ACLS, Granting
 from storage.s3.access.owner import owner_content
 from storage.s3.attributes.new import STORAGE_CLASSES
 from storage.s3.attributes.tags import parse_tags, to_xml
+from storage.s3.bucket_defaults import BucketDefaults
+from storage.s3.bucket_details import usage_headers
 from storage.s3.documents import allow_only, parse_document, read_body
 from storage.s3.errors import S3Error
 from storage.s3.extensions import refuse_forced_deletion
@@ -77,6 +79,7 @@ class Buckets:
         self._configurations = services.configurations
         self._granting = Granting(services.engine, services.settings)
         self._settings = services.settings
+        self._defaults = BucketDefaults(services.engine, services.settings.keep_deleted_days)
         self._accepts_any_class = services.accepts_any_class
         self._random = services.world.random
 
@@ -216,7 +219,11 @@ class Buckets:
             await purge_hidden(self._engine, identity.account, parts_name(name, ""))
         if held is None and self._settings.minio_compatibility:
             values = {**WITHOUT_ACLS, **values}
+        if held is None:
+            values = {**self._defaults.values, **values}
         created = await self._make(identity.account, name, values, policy)
+        if created:
+            await self._defaults.add_rule(identity.account, name)
         try:
             await self._names.take(name, identity.account, identity.user)
         except S3Error:
@@ -286,6 +293,7 @@ class Buckets:
                 (b"Content-Type", b"application/xml"),
                 (b"x-amz-bucket-region", region),
                 (b"x-amz-access-point-alias", b"false"),
+                *await usage_headers(self._engine, request),
             ],
         )
 

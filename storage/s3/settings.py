@@ -158,6 +158,13 @@ class S3Settings:
     buckets_max: int = setting(
         10_000, "Maximum number of buckets per account.", low=1, high=1_000_000
     )
+    keep_deleted_days: int = setting(
+        0,
+        "New buckets keep deleted and overwritten objects for this many days, as with `atoll "
+        "bucket set --keep-deleted`. With 0, they have no versioning.",
+        low=0,
+        high=36_500,
+    )
     ownership_default: str = setting(
         "ObjectWriter",
         "Default object ownership of buckets: ObjectWriter, BucketOwnerPreferred or "

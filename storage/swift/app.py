@@ -19,6 +19,7 @@ from storage.model.event import Occasion, occasion
 from storage.proxy.agreement.request_scope import RequestScope, request_scope
 from storage.proxy.engine import Engine
 from storage.ratelimit.limits import RateLimits
+from storage.s3.bucket_defaults import BucketDefaults
 from storage.s3.encryption.by_default import EncryptionByDefault
 from storage.swift.access.authorization import Permission
 from storage.swift.access.gate import Gate, Veto
@@ -101,6 +102,7 @@ class SwiftApp:
         encryption: encrypts objects if their bucket wants it; without it nothing is encrypted.
         realms: the clusters with which containers can be synchronized.
         suspended: the accounts whose temporary URLs, forms and sync keys are refused.
+        keep_deleted_days: how long new containers keep deleted objects; 0 for not at all.
 
     Attributes:
         routes: all routes, except those without an account in their path.
@@ -118,6 +120,7 @@ class SwiftApp:
         encryption: EncryptionByDefault | None = None,
         realms: Realms | None = None,
         suspended: Suspensions = NO_SUSPENSIONS,
+        keep_deleted_days: int = 0,
     ) -> None:
         self._suspended = suspended
         realms = realms or Realms({})
@@ -136,7 +139,8 @@ class SwiftApp:
         self._operator = None if view is None else OperatorView(engine, view, settings)
         self._rates = SwiftRateLimits(rate_limits)
         accounts = Accounts(engine, rules, settings, world.clock)
-        containers = Containers(engine, rules, settings, realms)
+        defaults = BucketDefaults(engine, keep_deleted_days)
+        containers = Containers(engine, rules, settings, realms, defaults)
         self._containers = containers
         self._objects = Objects(engine, self._gate, rules, settings, world, encryption)
         self._sync = Receiver(engine, self._objects, rules, settings, realms)
@@ -154,7 +158,7 @@ class SwiftApp:
             engine, self._objects.writes, self._gate, self._rates, settings
         )
         self._bulk_upload = BulkUpload(
-            engine, self._gate, self._objects, self._rates, rules, settings
+            self._gate, self._objects, self._rates, rules, settings, defaults
         )
         self.routes = self._list_routes(accounts, containers)
         self._by_method = {(route.method, route.level): route for route in self.routes}

@@ -11,6 +11,7 @@ from storage.proxy.engine import Engine
 from storage.s3.access.publication import READ_ACL, WRITE_ACL
 from storage.s3.access.publisher import Publisher
 from storage.s3.attributes.versions import is_versioned
+from storage.s3.bucket_defaults import BucketDefaults
 from storage.s3.configuration import Configurations
 from storage.s3.errors import S3Error
 from storage.s3.marks import ON, VERSIONING
@@ -26,6 +27,7 @@ from storage.swift.settings import SwiftSettings
 from storage.swift.sync.notes import note
 from storage.swift.sync.realms import SYNC_KEY, SYNC_TO, Realms
 from storage.swift.target import Target
+from storage.swift.version_names import FLAGS
 from storage.swift.versions.location import location_changes
 from storage.swift.versions.versioning import container_header, versioning_change
 
@@ -40,12 +42,18 @@ class Containers:
     """
 
     def __init__(
-        self, engine: Engine, rules: MetadataRules, settings: SwiftSettings, realms: Realms
+        self,
+        engine: Engine,
+        rules: MetadataRules,
+        settings: SwiftSettings,
+        realms: Realms,
+        defaults: BucketDefaults,
     ) -> None:
         self._engine = engine
         self._rules = rules
         self._settings = settings
         self._realms = realms
+        self._defaults = defaults
         self._publisher = Publisher(engine, Configurations(engine))
 
     async def read(self, request: Request) -> Response:
@@ -77,9 +85,13 @@ class Containers:
             raise SwiftError(412)
         changes |= await self._prepare_acls(request, changes)
         await self._announce(target, changes)
-        created = await self._engine.create_container(
-            target.account, target.container, changes, policy
-        )
+        account, name = target.account, target.container
+        # These choose the container's versioning, or cannot be combined with it.
+        if request.identity is None or any(map(changes.get, (VERSIONING, SYNC_TO, *FLAGS))):
+            created = await self._engine.create_container(account, name, changes, policy)
+        else:
+            user = request.identity.user
+            created = await self._defaults.create_container(account, name, user, changes, policy)
         return page(201 if created else 202)
 
     async def change(self, request: Request) -> Response:

@@ -140,6 +140,8 @@ ROOMS = {
         "website",
         "subresources",
         "locations",
+        "bucket_defaults",
+        "bucket_details",
         "bucket_status",
         "buckets",
         "provisioning",

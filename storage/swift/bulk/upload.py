@@ -19,7 +19,8 @@ import trio
 from storage.model.container import ContainerRecord
 from storage.model.errors import BodyIncompleteError, StoreError
 from storage.model.header_text import is_utf8
-from storage.proxy.engine import Body, BytesBody, Engine
+from storage.proxy.engine import Body, BytesBody
+from storage.s3.bucket_defaults import BucketDefaults
 from storage.swift.access.authorization import Permission
 from storage.swift.access.gate import Gate
 from storage.swift.access.intents import write_intent
@@ -67,14 +68,14 @@ class BulkUpload:
 
     def __init__(
         self,
-        engine: Engine,
         gate: Gate,
         objects: Objects,
         rates: SwiftRateLimits,
         rules: MetadataRules,
         settings: SwiftSettings,
+        defaults: BucketDefaults,
     ) -> None:
-        self._engine = engine
+        self._defaults = defaults
         self._gate = gate
         self._objects = objects
         self._rates = rates
@@ -107,7 +108,7 @@ class BulkUpload:
         length_bytes = declared_length(request.headers, _BODY_BYTES_MAX)
         body = RequestBody(request.receive, length_bytes, _BODY_BYTES_MAX)
         members = _Members(body, expander)
-        containers = _Containers(self._engine, self._gate, self._rates, self._settings, request)
+        containers = _Containers(self._defaults, self._gate, self._rates, self._settings, request)
         extraction = _Extraction(
             self._objects, self._rules, self._settings, request, report, containers
         )
@@ -182,13 +183,13 @@ class _Containers:
 
     def __init__(
         self,
-        engine: Engine,
+        defaults: BucketDefaults,
         gate: Gate,
         rates: SwiftRateLimits,
         settings: SwiftSettings,
         request: Request,
     ) -> None:
-        self._engine = engine
+        self._defaults = defaults
         self._gate = gate
         self._rates = rates
         self._settings = settings
@@ -229,7 +230,9 @@ class _Containers:
             most = self._settings.bulk_upload_containers_max
             raise SwiftError(400, f"More than {most} containers to create from tar.")
         await self._rates.admit("PUT", target, None)
-        if await self._engine.create_container(target.account, target.container, {}):
+        identity = self._request.identity
+        user = target.account if identity is None else identity.user
+        if await self._defaults.create_container(target.account, target.container, user, {}, None):
             self._made += 1
 
     async def admit(self, container: ContainerRecord, name: str) -> None:

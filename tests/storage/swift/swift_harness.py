@@ -217,6 +217,7 @@ async def swift_api(
     rate_limits: RateLimitSettings | None = None,
     users: Iterable[User] = (),
     realms: Realms | None = None,
+    keep_deleted_days: int = 0,
     **store: Any,
 ) -> AsyncIterator[Swift]:
     """Open the API over a store in memory."""
@@ -235,6 +236,7 @@ async def swift_api(
             memory.world,
             rate_limits=limits,
             realms=realms,
+            keep_deleted_days=keep_deleted_days,
         )
         clients = {}
         for user in known.values():
