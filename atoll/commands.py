@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 from contextlib import suppress
 from pathlib import Path
@@ -34,6 +35,24 @@ data_option = click.option(
     help="Data folder.",
 )
 json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+
+
+class SizeType(click.ParamType[int]):
+    """A size in bytes, or in K, M, G or T, which are powers of 1,024."""
+
+    name = "size"
+
+    def convert(
+        self, value: str | int, param: click.Parameter | None, ctx: click.Context | None
+    ) -> int:
+        """Return the bytes."""
+        match = re.fullmatch(r"(\d{1,18})([KMGT]?)(I?B)?", str(value).upper())
+        if not match:
+            self.fail(f"{value!r} is not a size; use a value such as 512M, 10G or 1T", param, ctx)
+        return int(match[1]) << 10 * ("", *"KMGT").index(match[2])
+
+
+SIZE = SizeType()
 
 
 def confirm() -> None:

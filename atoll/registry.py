@@ -294,6 +294,7 @@ COMMANDS: Mapping[str, tuple[str, str]] = MappingProxyType(
             "List, add and change the storage policies of a running cluster.",
         ),
         "ring": ("ring.cli:ring_group", "Build and inspect rings."),
+        "bucket": ("storage.buckets.cli:bucket_group", "Create, configure and restore buckets."),
         "key": (
             "storage.access_review.cli:key_group",
             "Create, list, check and delete access keys for S3.",
@@ -348,7 +349,10 @@ TASKS: Mapping[str, Sequence[str]] = MappingProxyType(
     {
         "Run a cloud": ("up", "down", "reload", "dashboard", "setup", "doctor"),
         "Use servers": ("launch", "ssh", "console", "ls", "rm", "image", "reach"),
-        "Store data": ("key", "import", "replication", "volume", "csi", "container", "policy"),
+        "Store data": (
+            *("bucket", "key", "import", "replication"),
+            *("volume", "csi", "container", "policy"),
+        ),
         "See what happens": ("status", "health", "top", "logs", "durability", "fsck", "meter"),
         "Operate a cluster": (
             *("cluster", "config", "encryption", "node", "device", "keeper", "upgrade", "site"),

@@ -96,6 +96,7 @@ class S3Endpoint:
         url: `http[s]://host[:port]`; see `check_origin`.
         ca_pem: the certificate authorities to trust; empty for those of the system.
         token: the session token of a temporary key.
+        tls: a context to use instead of `ca_pem`.
     """
 
     url: str
@@ -104,6 +105,7 @@ class S3Endpoint:
     region: str = "us-east-1"
     ca_pem: str = field(default="", repr=False)
     token: str = field(default="", repr=False)
+    tls: ssl.SSLContext | None = field(default=None, repr=False)
 
 
 class ListedObject(NamedTuple):
@@ -168,7 +170,7 @@ class S3Client:
             world,
             endpoint.url,
             timeout_s,
-            trusting(endpoint.ca_pem),
+            endpoint.tls or trusting(endpoint.ca_pem),
             connections_max=connections_max,
             answer_size_bytes_max=answer_size_bytes_max,
             answer_s_max=answer_s_max,

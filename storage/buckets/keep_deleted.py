@@ -42,8 +42,8 @@ class Protection(NamedTuple):
         return [
             rule.id
             for rule in self.rules
-            if rule.noncurrent_days is not None
-            and (self.days is None or rule.noncurrent_days < self.days)
+            if (rule.noncurrent_days or rule.noncurrent_kept)
+            and (self.days is None or (rule.noncurrent_days or 0) < self.days)
         ]
 
     def is_shortened_by(self, days: int | None) -> bool:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Sequence
 from typing import Final
 
@@ -24,17 +23,10 @@ from storage.s3.access.publisher import Publisher
 from storage.s3.buckets import Buckets
 from storage.s3.errors import S3Error
 from storage.s3.marks import REGION
-from storage.s3.policy import ARN_PREFIX
-from storage.s3.policy.actions import BUCKET_ACTIONS, OBJECT_ACTIONS
+from storage.s3.policy.anonymous import ACTIONS, anonymous_statements, policy_document
 from storage.s3.services import Services
 
 RETRY_PAUSE_S_MAX: Final = 1.0
-_DOWNLOAD: Final = frozenset(("GetBucketLocation", "ListBucket", "GetObject"))
-_UPLOAD: Final = frozenset(
-    ("GetBucketLocation", "PutObject", "DeleteObject", "AbortMultipartUpload")
-) | {"ListBucketMultipartUploads", "ListMultipartUploadParts"}
-_ACTIONS: Final = {"download": _DOWNLOAD, "upload": _UPLOAD, "public": _DOWNLOAD | _UPLOAD}
-"""What `mc anonymous set` allows."""
 _APPLIED: Final = "x-s3-provisioned-access"
 """In a bucket's metadata: the access last applied, so that a restart does not apply it again."""
 
@@ -76,11 +68,11 @@ async def _provide(services: Services, owner: Identity, name: str, access: str) 
     if access == bucket.values.get(_APPLIED, ""):
         return
     policy = await services.configurations.get(bucket, POLICY, bytes)
-    if policy is not None and policy not in [_policy(name, one) for one in _ACTIONS]:
+    if policy is not None and policy not in [_policy(name, one) for one in ACTIONS]:
         log.warning("the bucket has its own policy; its configured access is ignored", bucket=name)
         return
     publisher = Publisher(services.engine, services.configurations)
-    if access not in _ACTIONS:
+    if access not in ACTIONS:
         await publisher.delete_policy(bucket)
     elif block_of(bucket).policy:
         log.warning("Block Public Access is on; the bucket's access is unchanged", bucket=name)
@@ -91,13 +83,4 @@ async def _provide(services: Services, owner: Identity, name: str, access: str) 
 
 
 def _policy(name: str, access: str) -> bytes:
-    statements = [
-        {
-            "Effect": "Allow",
-            "Principal": {"AWS": ["*"]},
-            "Action": sorted(f"s3:{action}" for action in _ACTIONS[access] & actions),
-            "Resource": [ARN_PREFIX + resource],
-        }
-        for actions, resource in ((BUCKET_ACTIONS, name), (OBJECT_ACTIONS, f"{name}/*"))
-    ]
-    return json.dumps({"Version": "2012-10-17", "Statement": statements}).encode()
+    return policy_document(anonymous_statements(name, access))

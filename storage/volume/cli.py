@@ -15,12 +15,11 @@ from urllib.parse import quote
 
 import click
 
-from atoll.commands import data_option, json_option
+from atoll.commands import SIZE, data_option, json_option
 from atoll.console import print_table, progress
 from atoll.errors import OperatorError
 from storage.volume import copying_cli
 from storage.volume.cli_context import (
-    SIZE,
     Target,
     checked_pool,
     remote_options,

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from pathlib import Path
@@ -20,7 +19,6 @@ from storage.volume.model import (
     VolumeInfo,
 )
 from storage.volume.printing import (
-    UNITS,
     explained,
     facts,
     volume_lines,
@@ -32,24 +30,6 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 F = TypeVar("F", bound=Callable[..., object])
 source_argument = click.argument("source", metavar="NAME[@SNAPSHOT]")
-
-
-class SizeType(click.ParamType[int]):
-    """A size in bytes, or in K, M, G or T, which are powers of 1,024."""
-
-    name = "size"
-
-    def convert(
-        self, value: str | int, param: click.Parameter | None, ctx: click.Context | None
-    ) -> int:
-        """Return the bytes."""
-        found = re.fullmatch(r"(\d{1,18})([KMGT]?)(I?B)?", str(value).upper())
-        if not found:
-            self.fail(f"{value!r} is not a size; use a value such as 512M, 10G or 1T", param, ctx)
-        return int(found[1]) << UNITS[found[2]]
-
-
-SIZE = SizeType()
 
 
 def split_source(source: str) -> tuple[str, str | None]:

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, TypeVar
 
 import click
 
-from atoll.commands import data_option, json_option
+from atoll.commands import SIZE, data_option, json_option
 from atoll.errors import OperatorError
 from atoll.times import format_time
-from storage.volume.cli_context import SIZE, checked_name, checked_pool, run, show
+from storage.volume.cli_context import checked_name, checked_pool, run, show
 from storage.volume.printing import explained, size_text
 
 if TYPE_CHECKING:

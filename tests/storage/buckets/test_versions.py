@@ -1,6 +1,7 @@
 """A restored object is what it was."""
 
 from base64 import b64encode
+from dataclasses import replace
 from hashlib import md5
 from random import Random
 
@@ -138,3 +139,19 @@ async def test_what_cannot_be_restored_is_refused(bucket, tester):
     await set_versioning(bucket, is_on=False)
     with pytest.raises(NotVersionedError):
         await undelete(bucket, "secret")
+
+
+async def test_parts_that_are_too_small_for_an_upload_are_joined(s3, bucket, tester):
+    await upload(tester, "k", [1000, 3000], **ATTRIBUTES)
+    multipart = s3.app.services.multipart
+    multipart._settings = replace(multipart._settings, part_size_bytes_min=2000)
+    await delete_and_undelete(bucket, "k", "etag")
+    assert "Uploads" not in await tester.call("ListMultipartUploads", Bucket="photos")
+
+
+async def test_a_copy_leaves_the_class_for_noncurrent_versions(bucket, tester):
+    await upload(tester, "k", [], StorageClass="GLACIER")
+    await bucket.request("DELETE", "k")
+    marker, original = [version async for version in bucket.versions("k")]
+    await versions.restore_version(bucket, original, marker, {"GLACIER"})
+    assert "x-amz-storage-class" not in (await bucket.request("HEAD", "k")).headers

@@ -1,0 +1,109 @@
+"""Shows and sets what a bucket's policy allows without a key. Its other statements stay."""
+
+from __future__ import annotations
+
+import json
+from typing import Any, Final
+
+from atoll.errors import OperatorError
+from storage.buckets.bucket import Bucket, root_of
+from storage.s3.policy import ARN_PREFIX, decode_json
+from storage.s3.policy.anonymous import ACTIONS, anonymous_statements, policy_document
+
+PRIVATE: Final = "private"
+CUSTOM: Final = "custom"
+_Statement = dict[str, Any]
+
+
+async def read_access(bucket: Bucket, prefix: str = "") -> str:
+    """Return `PRIVATE`, a name in `ACTIONS`, or `CUSTOM` for any other public access."""
+    public = [one for one in _statements(await _policy(bucket)) if _is_public(one)]
+    for access in ACTIONS:
+        expected = _grants(anonymous_statements(bucket.name, access, prefix))
+        if _grants(public) == expected or (prefix and _covered(public, bucket, prefix) == expected):
+            return access
+    return CUSTOM if public or await _is_reported_public(bucket) else PRIVATE
+
+
+async def set_access(bucket: Bucket, access: str, prefix: str = "") -> None:
+    """Replace the anonymous access to a bucket, or to a prefix. On cancel: repeat it.
+
+    `PRIVATE` without a prefix removes every statement that allows everybody something.
+
+    Raises:
+        OperatorError: the bucket's ACL keeps it public.
+    """
+    policy = await _policy(bucket)
+    removes_all = access == PRIVATE and not prefix
+    statements = []
+    for statement in _statements(policy):
+        if not _is_public(statement):
+            statements.append(statement)
+        elif not removes_all and (rest := _without(statement, bucket, prefix)):
+            statements.append(rest)
+    if access != PRIVATE:
+        statements += anonymous_statements(bucket.name, access, prefix)
+    if statements:
+        # The policy's own version decides how its other statements are read.
+        body = json.dumps(policy | {"Statement": statements}).encode()
+        document = body if policy else policy_document(statements)
+        await bucket.request("PUT", query={"policy": ""}, body=document)
+    else:
+        await bucket.request("DELETE", query={"policy": ""})
+    if removes_all and await _is_reported_public(bucket):
+        raise OperatorError(
+            f"{bucket.name} is still public through its ACL; "
+            f"run: aws s3api put-bucket-acl --acl private --bucket {bucket.name}"
+        )
+
+
+async def _policy(bucket: Bucket) -> dict[str, Any]:
+    stored = await bucket.subresource("policy")
+    return {} if stored is None else dict(json.loads(decode_json(stored.body)))
+
+
+async def _is_reported_public(bucket: Bucket) -> bool:
+    status = await bucket.subresource("policyStatus")
+    return status is not None and root_of(status, "PolicyStatus").value("IsPublic") == "true"
+
+
+def _statements(policy: dict[str, Any]) -> list[_Statement]:
+    return _as_list(policy.get("Statement", []))
+
+
+def _as_list(value: Any) -> list[Any]:
+    return value if isinstance(value, list) else [value]
+
+
+def _is_public(statement: _Statement) -> bool:
+    principal = statement.get("Principal", {})
+    names = principal.get("AWS", []) if isinstance(principal, dict) else principal
+    return statement["Effect"] == "Allow" and "*" in _as_list(names)
+
+
+def _without(statement: _Statement, bucket: Bucket, prefix: str) -> _Statement | None:
+    """Return what a public statement allows besides the access to a prefix, if anything."""
+    resources = _as_list(statement.get("Resource", []))
+    for own in anonymous_statements(bucket.name, "public", prefix):
+        if statement.get("Condition") == own.get("Condition") and own["Resource"][0] in resources:
+            resources = [one for one in resources if one != own["Resource"][0]]
+            if not resources:
+                return None
+            statement = statement | {"Resource": resources}
+    return statement
+
+
+def _grants(statements: list[_Statement]) -> set[tuple[str, str, str]]:
+    """Return each allowed action, with its resource and condition."""
+    return {
+        (action, resource.removeprefix(ARN_PREFIX), json.dumps(statement.get("Condition")))
+        for statement in statements
+        for action in _as_list(statement.get("Action", "*"))
+        for resource in _as_list(statement.get("Resource", "*"))
+    }
+
+
+def _covered(
+    statements: list[_Statement], bucket: Bucket, prefix: str
+) -> set[tuple[str, str, str]]:
+    return _grants(statements) & _grants(anonymous_statements(bucket.name, "public", prefix))

@@ -1,0 +1,158 @@
+"""Returns the objects of a bucket to their state at an earlier time, by adding versions.
+
+It stores nothing about its progress. An object that already has its earlier state needs no change,
+so a restore resumes by being repeated. It holds one batch of objects in memory.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Callable
+from contextlib import aclosing
+from dataclasses import dataclass
+from functools import partial
+from typing import Final, NamedTuple
+
+from atoll.aws.s3_client import RemoteS3Error
+from atoll.concurrency import gather
+from atoll.errors import OperatorError
+from storage.buckets.bucket import Bucket
+from storage.buckets.history import Action, Expiry, History
+from storage.buckets.keep_deleted import read_protection
+from storage.buckets.versions import (
+    NotRestoredError,
+    NotVersionedError,
+    add_delete_marker,
+    is_copy,
+    restore_version,
+)
+from storage.s3 import bucket_details as details
+
+BATCH_SIZE: Final = 1000
+AT_ONCE: Final = 8
+_CHANGED: Final = "It was written during the restore."
+_FATAL: Final = frozenset(("NoSuchBucket", "QuotaExceeded", "InvalidAccessKeyId", "ExpiredToken"))
+
+
+class Outcome(NamedTuple):
+    """What was done with an object, or would be.
+
+    Attributes:
+        size_bytes: the size of the copy.
+        reason: why it was skipped.
+    """
+
+    key: str
+    action: Action
+    size_bytes: int = 0
+    reason: str = ""
+
+
+async def read_expiry(bucket: Bucket) -> Expiry:
+    """Return what may have removed a bucket's versions.
+
+    Raises:
+        NotVersionedError: versioning is not enabled.
+        OperatorError: the store does not say.
+    """
+    protection = await read_protection(bucket)
+    if not protection.versioning:
+        raise NotVersionedError(f"{bucket.name} never had versioning, so it has no earlier state")
+    if not protection.is_on:
+        raise NotVersionedError(
+            f"the versioning of {bucket.name} is suspended, so a restore would overwrite objects "
+            f"for good; first run: atoll bucket set {bucket.name} --versioning on"
+        )
+    has_locks = await bucket.subresource("object-lock") is not None
+    answer = await bucket.request("GET", "", {"versioning": ""}, {details.DETAILS: "true"})
+    if details.NOW_MS not in answer.headers:
+        raise OperatorError("a restore needs a store with Atoll 0.5.0 or later on all nodes")
+    return Expiry(
+        int(answer.headers[details.NOW_MS]),
+        protection.rules,
+        float(answer.headers[details.LIFECYCLE_DAY_S]),
+        int(answer.headers[details.VERSIONING_CHANGED_MS]),
+        int(answer.headers[details.LIFECYCLE_CHANGED_MS]),
+        has_locks,
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class Restore:
+    """A restore.
+
+    Attributes:
+        time_ms: versions up to and including this time count.
+        started_ms: an object that was written after this time is left alone.
+        is_best_effort: whether to assume that no version is missing, instead of skipping objects.
+    """
+
+    bucket: Bucket
+    time_ms: int
+    started_ms: int
+    prefix: str = ""
+    is_best_effort: bool = False
+
+    async def run(
+        self, report: Callable[[Outcome], None], *, is_preview: bool, after: str = ""
+    ) -> None:
+        """Restore the objects after a key, and report each in order. On cancel: repeat it.
+
+        Raises:
+            RemoteS3Error: the store is unavailable, or would refuse the other objects too.
+            NotVersionedError: versioning is not enabled.
+        """
+        async with aclosing(self._batches(after)) as batches:
+            async for batch in batches:
+                # It is read after the listing, so that it accounts for all that expired before.
+                expiry = await read_expiry(self.bucket)
+                for outcome in await gather(partial(self._try, expiry, is_preview), batch, AT_ONCE):
+                    report(outcome)
+
+    async def _batches(self, after: str) -> AsyncGenerator[list[History]]:
+        batch: list[History] = []
+        async with aclosing(self.bucket.versions(self.prefix, after)) as versions:
+            async for version in versions:
+                if not batch or batch[-1].current.key != version.key:
+                    if len(batch) == BATCH_SIZE:
+                        yield batch
+                        batch = []
+                    batch.append(History(version))
+                batch[-1].add(version, self.time_ms)
+        yield batch
+
+    async def _try(self, expiry: Expiry, is_preview: bool, history: History) -> Outcome:
+        try:
+            return await self._restore(expiry, is_preview, history)
+        except NotRestoredError as error:
+            reason = str(error)
+        except RemoteS3Error as error:
+            if error.is_transient or error.code in _FATAL:
+                raise
+            is_changed = error.code in ("PreconditionFailed", "ConditionalRequestConflict")
+            reason = _CHANGED if is_changed or error.code == "NoSuchKey" else f"Failed: {error}"
+        return Outcome(history.current.key, Action.SKIP, reason=reason)
+
+    async def _restore(self, expiry: Expiry, is_preview: bool, history: History) -> Outcome:
+        current, then, action = history.current, history.then, history.action
+        if not self.is_best_effort and (gap := expiry.gap_in(history, self.time_ms)):
+            raise NotRestoredError(gap)
+        if action is Action.NONE or (
+            action is Action.RESTORE and then and await is_copy(self.bucket, then, current)
+        ):
+            return Outcome(current.key, Action.NONE)
+        if current.modified_ms > self.started_ms:
+            raise NotRestoredError(_CHANGED)
+        if action is Action.DELETE or then is None:
+            if not is_preview:
+                await add_delete_marker(self.bucket, current)
+            return Outcome(current.key, Action.DELETE)
+        if not is_preview:
+            # The version may be in such a class only because it was replaced.
+            archives = {
+                transition.storage_class
+                for rule in expiry.rules
+                if current.key.startswith(rule.filter.prefix)
+                for transition in rule.noncurrent_transitions
+            }
+            await restore_version(self.bucket, then, current, archives)
+        return Outcome(current.key, Action.RESTORE, then.size_bytes)
