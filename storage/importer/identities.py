@@ -11,6 +11,7 @@ import re
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
+from hashlib import sha256
 from typing import Final, TypeVar
 
 from atoll.errors import OperatorError
@@ -52,6 +53,11 @@ def _valid_name(name: str) -> str:
 
 def _rights(key: KeyLimits | ExportedKey) -> tuple[object, int]:
     return in_order(json.loads(key.policy or "{}")), key.expires_s
+
+
+def _rights_mark(name: str, key: ExportedKey) -> str:
+    """Return what an import remembers of a key's limits, to notice a change at the source."""
+    return f"limits {name} {sha256(json.dumps(_rights(key)).encode()).hexdigest()[:16]}"
 
 
 async def without_conflicts(
@@ -111,8 +117,13 @@ async def import_identities(
         merge.audited += iam_changes(before, directory)
         return merge
 
+    known = set(job.identities)
+    marks = {item.split()[1]: item for item in known if item.startswith("limits ")}
     for name, key in export.keys.items():
-        limits = await directories.limits(name) if f"key {name}" in job.identities else None
+        if f"key {name}" not in known or marks.get(name) == _rights_mark(name, key):
+            continue  # an edit that was made here stays until the source changes the limits
+        marks[name] = _rights_mark(name, key)
+        limits = await directories.limits(name)
         if limits is not None and _rights(limits) != _rights(key):
             new_limits = limits._replace(policy=key.policy, expires_s=key.expires_s)
             await directories.add_key(name, job.account, new_limits, overwrite=True)
@@ -128,9 +139,10 @@ async def import_identities(
         key = export.keys[name]
         with suppress(PreconditionFailedError):  # an interrupted import has added it
             await directories.add_key(name, job.account, KeyLimits(key.policy, key.expires_s))
+            marks[name] = _rights_mark(name, key)
     for text in merge.changes:
         report(text)
-    return merge.known
+    return {item for item in merge.known if not item.startswith("limits ")} | set(marks.values())
 
 
 class _Merge:

@@ -12,15 +12,22 @@ from zipfile import BadZipFile, ZipFile
 
 from atoll.errors import OperatorError
 from storage.s3.policy import Kind, PolicyError, parse_new_policy
-from storage.s3.policy.minio_dialect import as_list, s3_statement
+from storage.s3.policy.minio_dialect import as_list, own_keys_denial, s3_statement
 
 FILE_BYTES_MAX: Final = 32 * 1024 * 1024
 ROOT_POLICY: Final = "minio-root"
 
 
+def _document(statements: list[dict[str, Any]]) -> str:
+    return json.dumps({"Version": "2012-10-17", "Statement": statements}) if statements else ""
+
+
+def _for_all(effect: str) -> dict[str, Any]:
+    return {"Effect": effect, "Action": "s3:*", "Resource": "*"}
+
+
 def _everything(effect: str) -> str:
-    statement = {"Effect": effect, "Action": "s3:*", "Resource": "*"}
-    return json.dumps({"Version": "2012-10-17", "Statement": [statement]})
+    return _document([_for_all(effect)])
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,11 +174,13 @@ def _add_service_account(export: IamExport, name: str, account: dict[str, Any]) 
 
 def _policy(subject: str, document: dict[str, Any], omissions: list[str]) -> str:
     """Return a document that means here what it means at MinIO; empty if nothing is left of it."""
-    statements = [s3_statement(statement) for statement in as_list(document["Statement"])]
-    if None in statements:
+    statements = as_list(document["Statement"])
+    translated = [(s3_statement(statement), _key_denial(statement)) for statement in statements]
+    if (None, None) in translated:
         omissions.append(f"{subject}: its statements about the administration of MinIO")
-    kept = [in_order(statement) for statement in statements if statement is not None]
-    text = json.dumps({"Version": "2012-10-17", "Statement": kept}) if kept else ""
+    kept = [in_order(statement) for statement, _ in translated if statement is not None]
+    denials = [in_order(denial) for _, denial in translated if denial is not None]
+    text = _document(kept + denials)
     try:
         if text:
             parse_new_policy(text, Kind.IDENTITY)
@@ -179,8 +188,19 @@ def _policy(subject: str, document: dict[str, Any], omissions: list[str]) -> str
         denies = any(statement.get("Effect") == "Deny" for statement in kept)
         result = "denies everything" if denies else "allows nothing"
         omissions.append(f"{subject}: {error}; here it {result}")
-        return _everything("Deny") if denies else ""
+        return _document([_for_all("Deny"), *denials] if denies else denials)
     return text
+
+
+def _key_denial(statement: dict[str, Any]) -> dict[str, Any] | None:
+    """Return `own_keys_denial`. If its condition is unknown here, it applies always."""
+    denial = own_keys_denial(statement)
+    if denial is not None:
+        try:
+            parse_new_policy(_document([denial]), Kind.IDENTITY)
+        except PolicyError:
+            del denial["Condition"]
+    return denial
 
 
 def in_order(value: Any) -> Any:

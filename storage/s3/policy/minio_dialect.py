@@ -27,6 +27,13 @@ _ALSO_DENIED: Final = {
     "PutBucketPolicy": "PutBucketAcl PutObjectAcl PutObjectVersionAcl PutBucketOwnershipControls",
 }
 """At MinIO, whoever lacks one of these actions cannot do what the others allow here."""
+_OWN_KEYS_AT_MINIO: Final = (
+    "admin:CreateServiceAccount",
+    "admin:CreateUser",  # changes the caller's own password
+    "admin:RemoveServiceAccount",
+    "admin:UpdateServiceAccount",
+)
+_OWN_KEYS_HERE: Final = ("iam:CreateAccessKey", "iam:DeleteAccessKey", "iam:UpdateAccessKey")
 
 
 def translate_policy(document: dict[str, Any]) -> str:
@@ -44,7 +51,11 @@ def translate_policy(document: dict[str, Any]) -> str:
         statements = [
             translated
             for statement in as_list(document["Statement"])
-            for translated in (s3_statement(statement), _admin_statement(statement))
+            for translated in (
+                s3_statement(statement),
+                _admin_statement(statement),
+                None if _names_administration(statement) else own_keys_denial(statement),
+            )
             if translated is not None
         ]
     except (KeyError, TypeError, AttributeError) as error:
@@ -60,7 +71,7 @@ def _admin_statement(statement: dict[str, Any]) -> dict[str, Any] | None:
             raise PolicyError(f"Policy has invalid action: {action[:64]}")
     is_denial = statement.get("Effect") == "Deny"
     actions = [one for one in actions if one != "*" or is_denial]
-    if not any(one.startswith("admin:") for one in actions):
+    if not _names_administration(statement):
         scope = {} if statement.keys() & {"Resource", "NotResource"} else {"Resource": "*"}
         rest = {name: value for name, value in statement.items() if name != "Sid" and value}
         return {**rest, **scope, "Action": actions} if actions else None
@@ -68,6 +79,32 @@ def _admin_statement(statement: dict[str, Any]) -> dict[str, Any] | None:
     actions += ["iam:*"] * (is_denial or "admin:*" in actions)
     kept = {name: statement[name] for name in ("Effect", "Condition") if statement.get(name)}
     return {**kept, "Action": actions, "Resource": "*"}
+
+
+def _names_administration(statement: dict[str, Any]) -> bool:
+    return any(one.startswith("admin:") for one in as_list(statement.get("Action") or []))
+
+
+def own_keys_denial(statement: dict[str, Any]) -> dict[str, Any] | None:
+    """Return a denial of changes to access keys, if a statement denies any of them at MinIO.
+
+    Users may change their own keys unless a policy denies it, so such a statement must not be lost.
+    """
+    included = as_list(statement.get("Action") or "*")
+    excepted = as_list(statement.get("NotAction") or [])
+    covers_keys = any(
+        any(fnmatchcase(action, pattern) for pattern in included)
+        and not any(fnmatchcase(action, pattern) for pattern in excepted)
+        for action in _OWN_KEYS_AT_MINIO
+    )
+    # An admin call names no bucket. MinIO ignores the resources of statements with admin: actions.
+    covers_call = _names_administration(statement) or any(
+        one in ("*", f"{_S3}*", f"{_S3}*/*") for one in as_list(statement.get("Resource") or "*")
+    )
+    if statement.get("Effect") != "Deny" or not (covers_keys and covers_call):
+        return None
+    kept = {name: statement[name] for name in ("Effect", "Condition") if statement.get(name)}
+    return {**kept, "Action": list(_OWN_KEYS_HERE), "Resource": "*"}
 
 
 def s3_statement(statement: dict[str, Any]) -> dict[str, Any] | None:

@@ -16,8 +16,10 @@ from atoll.errors import OperatorError
 from storage.importer.cli import import_group
 from storage.importer.identities import import_identities
 from storage.importer.minio_export import read_export
+from storage.s3.iam.authorization import is_call_denied
+from storage.s3.iam.parameters import Parameters
 from storage.s3.iam.principals import key_sealer
-from storage.s3.iam.store import DirectoryStore
+from storage.s3.iam.store import DirectoryStore, KeyLimits
 from tests.storage.importer.migration import ADDRESS, BUCKET, SOURCE_SECRET, Migration
 from tests.storage.s3.s3_harness import Client
 
@@ -179,6 +181,39 @@ async def test_a_repeat_keeps_root_and_the_status_that_was_set_here(both, autoju
     await DirectoryStore(both.target.memory.store).change("AUTH_test", change)
     await start(both, archive())
     assert [await rights(both, key) for key in ("root", "bob", "off")] == ["rwl", "", "rwl"]
+
+
+async def test_a_repeat_keeps_the_limits_that_a_key_got_here(both, autojump_clock):
+    await both.create()
+    await both.old.put("a")
+    await start(both, archive())
+    directories, limits = DirectoryStore(both.target.memory.store), policy("s3:ListBucket")
+    await directories.add_key(
+        "inherits", "AUTH_test", KeyLimits(json.dumps(limits)), overwrite=True
+    )
+    await start(both, archive())
+    assert await rights(both, "inherits") == "l"
+
+
+async def test_a_denial_of_service_accounts_is_imported(both, autojump_clock):
+    await both.create()
+    await both.old.put("a")
+    unknown = {"NumericGreaterThan": {"svc:DurationSeconds": "3600"}}
+    policies = {
+        "alice": policy("admin:CreateServiceAccount", effect="Deny"),
+        "bob": policy("admin:*ServiceAccount", effect="Deny", Condition=unknown),
+        "carol": policy("admin:ServerInfo", effect="Deny"),
+    }
+    mappings = {name: {"policy": f"{name},read"} for name in policies}
+    policies["read"] = policy("s3:GetObject")
+    await start(both, archive(policies=policies, user_mappings=mappings))
+    scope = {"headers": [], "scheme": "http", "client": ("127.0.0.1", 1)}
+    for name, is_denied in {"alice": True, "bob": True, "carol": False}.items():
+        key = await both.target.app.services.keys.find(name)
+        conditions = both.target.iam.condition_keys(scope, key, Parameters(()))
+        arn = f"arn:aws:iam::1:user/{name}"
+        assert is_call_denied(key, "iam:CreateAccessKey", arn, conditions) == is_denied, name
+        assert await rights(both, name) == "r"
 
 
 @pytest.mark.parametrize("verb", ["Get", "Put", "Delete"])

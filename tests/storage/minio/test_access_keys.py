@@ -4,7 +4,9 @@ import json
 
 import pytest
 
+from atoll.features import FixedFeatures
 from storage.minio.app import MinioApp
+from storage.model.features import LARGE_POLICIES
 from storage.s3.iam.store import DirectoryStore
 from storage.s3.settings import S3Settings
 from tests.storage.minio.admin_steps import (
@@ -135,6 +137,29 @@ async def test_nobody_gains_rights(root, user, kind):
         await admin(caller, line, body, 403)
     after = (await directories.get("AUTH_test")).write_id, await directories.limits("narrow")
     assert after == before
+
+
+@pytest.mark.parametrize(
+    ("fields", "status"),
+    [
+        ({"NotAction": "s3:GetObject", "Resource": "arn:aws:s3:::*"}, 403),
+        ({"Action": "*", "Resource": "arn:aws:s3:::*"}, 403),
+        ({"Action": "*", "Resource": "arn:aws:s3:::photos/*"}, 200),
+        ({"NotAction": "admin:*", "Resource": "*"}, 200),
+    ],
+)
+async def test_a_denial_covers_keys_without_naming_them(root, fields, status):
+    document = {"Version": "2012-10-17", "Statement": [{"Effect": "Deny", **fields}]}
+    await admin(root, "PUT add-canned-policy?name=denial", document)
+    user = await add_user(root, "app", "readwrite", "denial")
+    await admin(user, "PUT add-service-account", {"accessKey": "job"}, status)
+
+
+async def test_an_unfinished_upgrade_is_explained(root):
+    root._s3.memory.store.features = FixedFeatures([LARGE_POLICIES])
+    large = policy("Allow", "s3:*", [f"arn:aws:s3:::{number:063}" for number in range(300)])
+    refusal = await admin(root, "PUT add-canned-policy?name=many", large.encode(), 503)
+    assert b"atoll upgrade finish" in refusal
 
 
 async def test_a_service_account_cannot_change_its_users_password(user):
