@@ -9,6 +9,7 @@ from typing import Final
 
 import trio
 
+from atoll.features import FeatureUnavailableError
 from atoll.http.admission import RETRY_AFTER, SHED, release_slot
 from atoll.http.asgi import Receive, Scope, Send
 from atoll.log import request_id
@@ -99,6 +100,8 @@ class AdminApp:
         except PolicyError as error:
             malformed = AdminError(400, "XMinioMalformedIAMPolicy", str(error))
             response = _error_response(malformed, request)
+        except FeatureUnavailableError as error:
+            response = _error_response(S3Error("ServiceUnavailable", str(error)), request)
         except StoreError as error:
             response = _error_response(of_store_error(error, "", ""), request)
         finally:
@@ -129,6 +132,9 @@ class AdminApp:
             request.scope["atoll"][_QUOTA_OF] = Query(request.query_string).text("bucket")[:256]
             document = read_object(await request.document(BODY_BYTES_MAX))
             bucket = await self._bucket(request, key, _SET_QUOTA)
+            read_only = self._services.read_only
+            if read_only is not None and read_only.forbids(bucket.account, is_delete=False):
+                raise S3Error("MethodNotAllowed", "Writes are disabled for this account.")
             await set_quota(self._engine, bucket, document)
             return Response(200)
         route = find_route(request.method, name)

@@ -16,9 +16,11 @@ PREFIX: Final = b"/minio/"
 HEALTH_PATHS: Final = frozenset(
     b"/minio/health/" + name for name in (b"live", b"ready", b"cluster", b"cluster/read")
 )
-_ADMIN_PREFIXES: Final = (
-    *(b"/minio/admin/v3/", b"/minio/admin/v4/"),
-    *(b"/minio/v2/metrics/", b"/minio/prometheus/metrics", b"/minio/metrics/v3"),
+_ADMIN_PREFIXES: Final = (b"/minio/admin/v3/", b"/minio/admin/v4/")
+_METRICS_PREFIXES: Final = (
+    b"/minio/v2/metrics/",
+    b"/minio/prometheus/metrics",
+    b"/minio/metrics/v3",
 )
 
 
@@ -41,12 +43,16 @@ class MinioApp:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
         path, headers = scope["raw_path"], dict(scope["headers"])
-        is_signed = b"authorization" in headers or b"Signature=" in scope["query_string"]
-        is_probe = path in HEALTH_PATHS and scope["method"] in ("GET", "HEAD")
+        is_presigned = b"Signature=" in scope["query_string"]
+        is_signed = is_presigned or b"authorization" in headers
+        is_read = scope["method"] in ("GET", "HEAD")
+        is_probe = is_read and path in HEALTH_PATHS
+        has_s3_signature = is_presigned or headers.get(b"authorization", b"").startswith(b"AWS")
+        is_scrape = is_read and path.startswith(_METRICS_PREFIXES) and not has_s3_signature
         # Stored as an object, the request of `mc admin user disable` would seem to succeed.
         may_be_s3 = is_signed if is_probe else b"madmin-go" not in headers.get(b"user-agent", b"")
         if (
-            not (is_probe or path.startswith(_ADMIN_PREFIXES))
+            not (is_probe or is_scrape or path.startswith(_ADMIN_PREFIXES))
             or self._s3.addressing.bucket_of_host(headers.get(b"host", b""))
             or (may_be_s3 and await self._is_bucket())
         ):

@@ -150,6 +150,7 @@ class S3App:
             accepts_any_class,
             trio.Event() if stopping is None else stopping,
             epochs=Epochs() if epochs is None else epochs,
+            read_only=read_only,
         )
         handlers: dict[str, Handler] = {}
         for part in PARTS:

@@ -12,6 +12,7 @@ from storage.placement.epochs import Epochs
 from storage.proxy.engine import Engine
 from storage.proxy.multipart.multipart import Multipart
 from storage.s3.access.authorization import Authorizer
+from storage.s3.access.gate import ReadOnlyAccounts
 from storage.s3.configuration import Configurations
 from storage.s3.encryption.keyring import Keyring
 from storage.s3.names import BucketNames
@@ -38,6 +39,7 @@ class Services:
         stopping: set when the process stops, so that endless responses end.
         superseded: set when a reload has replaced the keys, with the same effect.
         epochs: where a request registers the work that it does after its response has begun.
+        read_only: the read-only accounts, for writes that do not pass the authorizer.
     """
 
     engine: Engine
@@ -54,3 +56,4 @@ class Services:
     stopping: trio.Event = field(default_factory=trio.Event)
     superseded: trio.Event = field(default_factory=trio.Event)
     epochs: Epochs = field(default_factory=Epochs)
+    read_only: ReadOnlyAccounts | None = None

@@ -17,10 +17,10 @@ READ = json.loads(policy("Allow", ["s3:GetObject", "s3:ListBucket"], "arn:aws:s3
 
 
 @asynccontextmanager
-async def minio_api(monkeypatch, settings=None, cluster=None):
+async def minio_api(monkeypatch, settings=None, cluster=None, read_only=None):
     monkeypatch.setattr("storage.minio.admin.encrypt", encrypt)
     monkeypatch.setattr("tests.storage.s3.s3_harness._check", lambda *_, **__: None)  # JSON errors
-    async with s3_api(settings) as api:
+    async with s3_api(settings, read_only) as api:
         api.minio, api.plain = MinioApp(api.app, api.iam, api.keys, cluster, "AUTH_test"), api.app
         await api.clients["test:tester"].call("CreateBucket", Bucket="photos")
         yield api

@@ -154,3 +154,14 @@ def test_capacity_counts_a_file_system_once(shape, usable):
 def test_any_name_can_be_a_label():
     name = 'a"\\\né'
     assert parse(exposition([Sample("x", 1, {"bucket": name})], "a:1")) == {f"x {name}": 1}
+
+
+async def test_a_bucket_named_minio_keeps_its_objects(monkeypatch, autojump_clock):
+    settings = S3Settings(minio_compatibility=True, minio_metrics_public=True)
+    async with minio_api(monkeypatch, settings) as s3:
+        root, path, data = s3.clients["test:tester"], "/minio/v2/metrics/node", distinct_bytes(9)
+        await root.call("CreateBucket", Bucket="minio")
+        s3.app = s3.minio
+        assert (await s3.anonymous.request("PUT", path, "", None, data)).status == 403
+        assert (await root.request("PUT", path, "", None, data)).status == 200
+        assert (await root.request("GET", path)).body == data

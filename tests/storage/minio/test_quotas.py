@@ -1,6 +1,7 @@
 """`mc quota`, on the quotas that the engine enforces."""
 
 import json
+from types import SimpleNamespace
 
 import pytest
 
@@ -47,3 +48,15 @@ async def test_refusals(root):
     ]:
         await admin(client, line, body, status)
     assert await upload(root) == 200
+
+
+async def test_a_read_only_account_keeps_its_quota(monkeypatch, autojump_clock):
+    frozen = set()
+    read_only = SimpleNamespace(forbids=lambda account, is_delete: account in frozen)
+    async with minio_api(monkeypatch, read_only=read_only) as api:
+        root = api.clients["test:tester"]
+        await admin(root, SET, {"size": 10})
+        frozen.add("AUTH_test")
+        for size in (20, 0):
+            await admin(root, SET, {"size": size}, 405)
+        assert json.loads(await admin(root, GET))["size"] == 10
