@@ -141,7 +141,7 @@ def read_settings(environment: Mapping[str, str], console_address: str) -> dict[
     if auth_type := variable(environment, "MINIO_PROMETHEUS_AUTH_TYPE").lower():
         if auth_type not in ("jwt", "public"):
             message = f"MINIO_PROMETHEUS_AUTH_TYPE must be jwt or public, not {auth_type!r}"
-            raise OperatorError(message)
+            warn(f"{message}; the metrics need a token")
         settings["s3.minio_metrics_public"] = auth_type == "public"
     return settings
 

@@ -6,8 +6,6 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from atoll.errors import OperatorError
-
 _PREFIX: Final = "MINIO_NOTIFY_WEBHOOK_"
 _VARIABLE: Final = re.compile(rf"{_PREFIX}(?:ENABLE|ENDPOINT|AUTH_TOKEN)(_[^:]+)?")
 _ON: Final = ("on", "true", "t", "1", "yes", "enable", "enabled")
@@ -19,8 +17,7 @@ def read_webhooks(
 ) -> tuple[dict[str, dict[str, str]], set[str]]:
     """Return the enabled webhooks by name, and the variables that need no further warning.
 
-    Raises:
-        OperatorError: a value is invalid.
+    An invalid value only disables its webhook: a store that ran with it must keep starting.
     """
     matches = [match for match in map(_VARIABLE.fullmatch, environment) if match]
     webhooks = {}
@@ -40,7 +37,8 @@ def _read_webhook(
     )
     state = environment.get(enable, "").lower()
     if state not in _ON + _OFF:
-        raise OperatorError(f"{enable} must be on or off, not {state!r}")
+        warn(f"{enable} must be on or off, not {state!r}; the webhook is disabled")
+        return None
     if state in _OFF:
         for name in filter(environment.get, (endpoint, token)):
             warn(f"{name} has no effect without {enable}=on")
@@ -50,7 +48,8 @@ def _read_webhook(
         return None
     for name, check in ((endpoint, check_endpoint), (token, check_auth_token)):
         if problem := check(environment.get(name, "").strip()):
-            raise OperatorError(f"{name} {problem}")
+            warn(f"{name} {problem}; the webhook is disabled")
+            return None
     return {
         "endpoint": environment[endpoint].strip(),
         "auth_token": environment.get(token, "").strip(),

@@ -107,6 +107,10 @@ VERSION_LIMITS = ReleaseFeature(
     Scope.CLUSTER,
     "lifecycle rules that only limit the number of versions",
 )
+MINIO_WEBHOOKS = ReleaseFeature(
+    "minio-webhooks", "0.5.0", Scope.CLUSTER, "notification rules for MinIO's webhooks"
+)
+"""An older keeper would drop their events, and ignore a whole document whose rules overlap."""
 
 FEATURES = declared_in(globals())  # declare features above this line
 CLUSTER_FEATURES = tuple(one for one in FEATURES if one.scope is Scope.CLUSTER)

@@ -11,16 +11,14 @@ from typing import Final
 
 from atoll.aws.xml import Content, Fragment, element
 from storage.duties.worker_pool import work_off
-from storage.model.header_text import encode, is_utf8
 from storage.model.link import is_link
 from storage.model.listing import Entry
 from storage.model.object import ObjectRecord
-from storage.model.row import STORAGE_CLASS
 from storage.model.version_rows import VersionEntry
 from storage.proxy.content.access import BrokenReferenceError
 from storage.proxy.content.reading import content_of
 from storage.s3.access.authorization import Resource
-from storage.s3.attributes.new import CONTENT_HEADERS
+from storage.s3.attributes.minio_metadata import minio_metadata
 from storage.s3.attributes.tags import TAGS
 from storage.s3.errors import S3Error
 from storage.s3.listed_references import LOOKUPS_MAX, E
@@ -28,7 +26,6 @@ from storage.s3.objects.references import S3Access
 from storage.s3.request import Request
 from storage.s3.services import Services
 
-_SYSTEM: Final = {name: name for name in CONTENT_HEADERS} | {STORAGE_CLASS: "x-amz-storage-class"}
 _XML_NAME: Final = re.compile(r"[A-Za-z0-9._-]+")
 _NOT_XML_TEXT: Final = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\ufffe\uffff]")
 
@@ -124,15 +121,10 @@ async def _followed(services: Services, request: Request, record: ObjectRecord) 
 
 
 def _metadata(record: ObjectRecord) -> Fragment:
-    """Return an object's metadata, with the names that MinIO uses and `mc` compares exactly."""
-    fields = {"content-type": record.content_type}
-    fields |= {
-        shown: record.system[name] for name, shown in _SYSTEM.items() if name in record.system
-    }
-    for name, value in record.metadata.items():
-        fields["-".join(map(str.capitalize, f"x-amz-meta-{name}".split("-")))] = value
+    """Return the metadata that XML can hold, and the number of the other entries."""
+    fields = minio_metadata(record)
     content: list[tuple[str, Content]] = [
-        (name, value if is_utf8(encode(value)) else encode(value).decode("latin-1"))
+        (name, value)
         for name, value in fields.items()
         if _XML_NAME.fullmatch(name) and not _NOT_XML_TEXT.search(value)
     ]

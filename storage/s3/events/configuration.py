@@ -76,6 +76,11 @@ class Rule(NamedTuple):
     prefix: str = ""
     suffix: str = ""
 
+    @property
+    def reads(self) -> tuple[str, ...]:
+        """Those of its kinds that stand for reads, which cause no events."""
+        return tuple(kind for kind in self.kinds if kind in _MINIO_READS)
+
     def admits(self, kind: str, name: str) -> bool:
         """Tell whether the rule matches an event."""
         return (

@@ -31,12 +31,23 @@ def event_message(event: Event, rule_id: str, region: str, holders: Mapping[int,
     return _encode({"Records": [_record(event, rule_id, region, holders)]})
 
 
-def minio_message(event: Event, region: str, holders: Mapping[int, int]) -> bytes:
-    """Return an event as MinIO posts it to a webhook; see `event_message`."""
+def minio_message(
+    event: Event, metadata: Mapping[str, str], region: str, holders: Mapping[int, int]
+) -> bytes:
+    """Return an event as MinIO posts it to a webhook; see `event_message`.
+
+    Args:
+        metadata: the object's `minio_metadata`; empty if it is unknown.
+    """
     name = f"s3:{event.kind}"
     record = _record(event, "Config", region, holders)
     record |= {"eventSource": "minio:s3", "eventName": name, "source": {"host": event.source}}
     record["s3"]["object"]["key"] = quote_plus(event.name)
+    if metadata:
+        record["s3"]["object"] |= {
+            "contentType": metadata["content-type"],
+            "userMetadata": metadata,
+        }
     path = f"{event.container}/{event.name}"
     return _encode({"EventName": name, "Key": path, "Records": [record]})
 

@@ -6,8 +6,11 @@ from collections.abc import Mapping
 from functools import partial
 
 from atoll.world import World
+from storage.model.container import ContainerRecord
 from storage.model.event import Event
 from storage.proxy.engine import Engine
+from storage.s3.attributes.minio_metadata import minio_metadata
+from storage.s3.attributes.versions import parse_version_id
 from storage.s3.configuration import Configurations
 from storage.s3.events.configuration import NOTIFICATION, Rule, parse_stored
 from storage.s3.events.message import event_message, minio_message
@@ -54,17 +57,35 @@ class Notifier:
         if bucket is None or bucket.id != event.container_id:
             return []
         rules = await self._configurations.get_sound(bucket, NOTIFICATION, parse_stored) or ()
-        errands: dict[str, Errand] = {}
-        for rule in (rule for rule in rules if rule.admits(event.kind, event.name)):
-            if rule.arn in self._targets:
-                errands[rule.arn] = Errand(rule.arn, partial(self._tell, event, rule))
-            elif (name := webhook_name(rule.arn)) in self._minio_webhooks:
-                arn = f"arn:minio:sqs::{name}:webhook"  # one queue, whatever the rule's region
-                errands[arn] = Errand(arn, partial(self._post_as_minio, event, name))
-        return list(errands.values())
+        matching = {rule.arn: rule for rule in rules if rule.admits(event.kind, event.name)}
+        errands = [
+            Errand(arn, partial(self._tell, event, rule))
+            for arn, rule in matching.items()
+            if arn in self._targets
+        ]
+        names = {webhook_name(arn) for arn in matching if arn not in self._targets}
+        if webhooks := sorted(names & self._minio_webhooks.keys()):
+            post = partial(self._post_as_minio, event, await self._metadata(bucket, event))
+            # A webhook has one queue, whatever the regions in its rules' ARNs.
+            errands += [
+                Errand(f"arn:minio:sqs::{one}:webhook", partial(post, one)) for one in webhooks
+            ]
+        return errands
 
-    async def _post_as_minio(self, event: Event, name: str, holders: Mapping[int, int]) -> None:
-        await self._minio_webhooks[name].send(minio_message(event, self._region, holders))
+    async def _metadata(self, bucket: ContainerRecord, event: Event) -> Mapping[str, str]:
+        """Return the metadata of an event's object; empty if it was deleted or replaced since."""
+        if not event.etag:
+            return {}
+        version = parse_version_id(event.version, bucket) if event.version else None
+        record = await self._engine.object(bucket, event.name, version)
+        if record is None or not record.is_data or record.created > event.id:
+            return {}
+        return minio_metadata(record)
+
+    async def _post_as_minio(
+        self, event: Event, metadata: Mapping[str, str], name: str, holders: Mapping[int, int]
+    ) -> None:
+        await self._minio_webhooks[name].send(minio_message(event, metadata, self._region, holders))
 
     async def _tell(self, event: Event, rule: Rule, holders: Mapping[int, int]) -> None:
         message = event_message(event, rule.id, self._region, holders)

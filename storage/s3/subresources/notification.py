@@ -6,10 +6,14 @@ from collections.abc import Mapping
 from uuid import UUID
 
 from atoll.aws.xml import rewrite
+from atoll.log import get_logger
+from storage.model.features import MINIO_WEBHOOKS
 from storage.s3.documents import read_body
+from storage.s3.errors import S3Error
 from storage.s3.events.configuration import (
     NOTIFICATION,
     ROOT,
+    Rule,
     check_targets,
     parse_notification,
     with_ids,
@@ -21,6 +25,7 @@ from storage.s3.routes import Handler
 from storage.s3.services import Services
 
 ID_BYTES = 16
+log = get_logger(part="events")
 
 
 class Notifications:
@@ -32,6 +37,7 @@ class Notifications:
 
     def __init__(self, services: Services) -> None:
         self._configurations = services.configurations
+        self._engine = services.engine
         self._settings = services.settings
         self._world = services.world
 
@@ -53,6 +59,7 @@ class Notifications:
         Raises:
             S3Error: InvalidArgument: the document is not valid, or a target refuses the test event,
                 unless the request disables test events.
+            FeatureUnavailableError: a node could not deliver to MinIO's webhooks.
         """
         is_minio = self._settings.is_minio_webhook
         data = with_ids(
@@ -64,6 +71,9 @@ class Notifications:
         # MinIO sends no test event, so a webhook that was written for it may reject one.
         others = [rule for rule in rules if not is_minio(rule.arn)]
         check_targets(others, self._settings.notification_targets)
+        _check_reads(rules, request.bucket)
+        if others != list(rules):
+            await self._engine.features.activate(MINIO_WEBHOOKS)
         if others and request.headers.get(SKIP_HEADER, b"").lower() != b"true":
             arns = (rule.arn for rule in others)
             await try_targets(request, arns, self._world, self._settings)
@@ -72,3 +82,17 @@ class Notifications:
         else:
             await self._configurations.delete(request.existing, NOTIFICATION)
         return Response(200)
+
+
+def _check_reads(rules: tuple[Rule, ...], bucket: str) -> None:
+    """Refuse a rule that could never fire, and warn of one that names reads among other events.
+
+    `mc event add` names reads by default, so the second kind must be accepted.
+    """
+    if any(rule.reads == rule.kinds for rule in rules):
+        message = "Reads cause no events here, so a rule for s3:ObjectAccessed would never fire."
+        raise S3Error("InvalidArgument", message, ArgumentName="Event")
+    for arn in sorted({rule.arn for rule in rules if rule.reads}):
+        log.warning(
+            "a notification rule names reads, which cause no events", bucket=bucket, target=arn
+        )
