@@ -29,8 +29,10 @@ def clear(folder: Path) -> None:
         OSError: the disk failed.
     """
     folder.mkdir(parents=True, exist_ok=True, mode=0o700)
-    for file in [*folder.glob("*.db"), *folder.glob(f"*{SUFFIX}")]:
-        file.unlink()
+    # `metrics.folder` may name a folder that has other files.
+    for pattern in (*(f"{kind}_*.db" for kind in _FILE_KINDS), f"*{SUFFIX}"):
+        for file in list(folder.glob(pattern)):
+            file.unlink()
 
 
 def exposition(folder: Path) -> bytes:

@@ -183,6 +183,12 @@ def test_clear_forgets_the_former_run(publish: Make, tmp_path: Path) -> None:
     assert lines_of(tmp_path) == []
 
 
+def test_clear_leaves_the_files_of_other_programs(tmp_path: Path) -> None:
+    (tmp_path / "customers.db").touch()
+    clear(tmp_path)
+    assert (tmp_path / "customers.db").exists()
+
+
 def test_files_have_their_space_from_the_start(publish: Make, tmp_path: Path) -> None:
     publish("disk-0")
     for file in tmp_path.glob("*.db"):
