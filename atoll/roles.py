@@ -155,6 +155,11 @@ class RoleContext:
     is_node_idle: bool = False
     is_falling_asleep: bool = False
 
+    @property
+    def has_slept(self) -> bool:
+        """Whether the previous process of this instance exited only because it was unused."""
+        return self.last_exit_code == EXIT_ASLEEP
+
     def ready(self) -> None:
         """Report that this instance serves; instances that come after it may then enter."""
         self.is_ready.set()

@@ -14,7 +14,7 @@ import trio
 
 from atoll.http.server import OpenConnections
 from atoll.log import get_logger
-from atoll.roles import EXIT_ASLEEP, RoleContext
+from atoll.roles import RoleContext
 from atoll.ticking import rest
 
 UNUSED_S: Final = 300.0
@@ -41,17 +41,18 @@ class Sleeper:
         self._context = context
         self._finish_work = finish_work
         self._awake_until = -math.inf
+        self._connections_seen = 0
 
     def record_request(self, method: str) -> None:
         """Stay for further requests, except after the start screen's check of the address."""
-        if method != "HEAD" or self._context.last_exit_code == EXIT_ASLEEP:
+        if method != "HEAD":
             self._awake_until = trio.current_time() + UNUSED_S
 
     async def run(self) -> None:
         """Have the role fall asleep as soon as that is possible."""
         while True:
             await rest(CHECK_INTERVAL_S)
-            if not (self._context.is_node_idle and self._is_unused()):
+            if not (self._is_unused() and self._context.is_node_idle):
                 continue
             if not await self._try_finishing():
                 await trio.sleep(RETRY_S)
@@ -60,6 +61,10 @@ class Sleeper:
                 return
 
     def _is_unused(self) -> bool:
+        # A probe of the port sends no request, but would start a new process each time.
+        if self._context.has_slept and self._connections_seen != self.connections.total:
+            self._connections_seen = self.connections.total
+            self._awake_until = trio.current_time() + UNUSED_S
         return not self.connections.count and trio.current_time() >= self._awake_until
 
     async def _try_finishing(self) -> bool:

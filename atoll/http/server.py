@@ -52,10 +52,14 @@ class Arrival(NamedTuple):
 
 
 class OpenConnections:
-    """Counts the connections that servers have accepted and not yet closed."""
+    """Counts the connections that servers have accepted and not yet closed.
+
+    Attributes:
+        total: also counts the closed ones.
+    """
 
     def __init__(self) -> None:
-        self.count = 0
+        self.count = self.total = 0
 
 
 async def serve(
@@ -198,6 +202,7 @@ class _Server:
                     await self._pass_over(error)
                     break
                 self._open.count += 1
+                self._open.total += 1
                 connections.start_soon(self._serve, sock, address)
                 if not self._room.value:
                     break  # only a client that is known to wait may end the others' keep-alive

@@ -1,14 +1,17 @@
 """When an unused process exits, and what starts it again."""
 
 import socket
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
 
 from atoll.config import SupervisorSettings, load_config
 from atoll.control.sleep import RETRY_S, UNUSED_S, Sleeper
+from atoll.http import serve
 from atoll.roles import EXIT_ASLEEP, RoleContext, RoleInstance
 from atoll.supervisor.alarm import BUSY_S, DELAY_S
 from atoll.supervisor.child import Child
@@ -102,3 +105,17 @@ async def test_control_exits_only_when_nothing_needs_it(
     nursery.start_soon(leave)
     await sleeper.run()
     assert (trio.current_time(), context.is_falling_asleep) == (asleep_s, True)
+
+
+async def test_a_probe_of_the_port_does_not_restart_control_again_and_again(autojump_clock):
+    context = RoleContext(config=load_config(), data=Path(), world=real_world(), name="control")
+    context.is_node_idle, context.last_exit_code = True, EXIT_ASLEEP
+    sleeper = Sleeper(context, AsyncMock(return_value=True))
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        socket.create_connection(listener.getsockname()).close()
+        async with trio.open_nursery() as nursery:
+            options = {"world": context.world, "stopping": context.stopping}
+            options["open_connections"] = sleeper.connections
+            nursery.start_soon(partial(serve, None, [listener], on_error=print, **options))
+            await sleeper.run()
+    assert trio.current_time() == pytest.approx(UNUSED_S, abs=2)
