@@ -99,8 +99,10 @@ async def _open(context: ServiceContext) -> AsyncIterator[Identity]:
         identity.node_catalog = partial(_node_catalog, context)
         where = region(context.config), context.catalog
         await identity.write(prepare, first_passwords(secret), *where, context.quotas)
-        key, first = context.config[ProvisionSettings], first_passwords(secret)
-        await provide_login(identity, key.access_key, key.secret_key, first, context.world.random)
+        if not context.has_slept:  # a changed password lasts until the cloud restarts
+            key, random = context.config[ProvisionSettings], context.world.random
+            first = first_passwords(secret)
+            await provide_login(identity, key.access_key, key.secret_key, first, random)
         rotation = key_rotation.KeyRotation(identity, secret, first_passwords)
         context.duties.add("identity.keys", rotation.run_once, interval_s=key_rotation.INTERVAL_S)
         context.exposures.append(lambda: identity.read(key_rotation.kept_credentials))

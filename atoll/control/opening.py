@@ -106,6 +106,7 @@ async def open_services(
                 excused_ms=chassis.contact.excused_ms,
                 node_urls=chassis.node_urls,
                 has_moving_url=has_moving_url(config, world.disk, context.data),
+                has_slept=context.has_slept,
                 save_tables=partial(_save, saver, services, opened, name),
                 exposures=exposures,
             )

@@ -63,6 +63,7 @@ class ServiceContext:
         excused_ms: returns how much of an agent's silence is due to the broker or the database.
         node_urls: `Host` header → addresses of each other node that forwards to this one; it grows.
         has_moving_url: whether URLs that were stored earlier may name another node than `urls`.
+        has_slept: whether the services only resume, after their process exited while unused.
         save_tables: returns once the store has this service's commits, even without a commit log.
         exposures: a service appends what lists the credentials that a key rotation keeps.
     """
@@ -89,6 +90,7 @@ class ServiceContext:
     excused_ms: Callable[[], int] = int
     node_urls: Mapping[str, NodeUrls] = field(default_factory=dict)
     has_moving_url: bool = False
+    has_slept: bool = False
     save_tables: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
     exposures: list[ExposureSource] = field(default_factory=list)
 

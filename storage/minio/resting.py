@@ -19,16 +19,16 @@ OTHER_PROCESSES_MAX: Final = 16
 """An allowance for the processes that are not workers."""
 
 
-def resting_settings(data: Path, memory: Path = SHARED_MEMORY) -> dict[str, object]:
+def resting_settings(data: Path) -> dict[str, object]:
     """Return the settings for a data folder. Without shared memory, metrics stay on the disk."""
     settings: dict[str, object] = {"supervisor.save_memory": True}
     # Containers may share the memory, and yet have different volumes at the same path.
     with suppress(OSError, DiskError):
         volume = next(path for path in data.absolute().parents if path.exists()).stat()
         name = blake3(f"{volume.st_dev} {volume.st_ino} {data}".encode()).hexdigest(8)
-        folder = memory / f"atoll-metrics-{name}"
+        folder = SHARED_MEMORY / f"atoll-metrics-{name}"
         needed_bytes = (default_workers() + OTHER_PROCESSES_MAX) * PROCESS_BYTES
-        if folder.exists() or real_world().disk.free_bytes(memory) >= needed_bytes:
+        if folder.exists() or real_world().disk.free_bytes(SHARED_MEMORY) >= needed_bytes:
             with suppress(FileExistsError):
                 folder.mkdir(0o700)
             status = folder.lstat()

@@ -157,7 +157,10 @@ async def _on_any_host(data: Path, services: Mapping[str, object]) -> AsyncItera
 
 @asynccontextmanager
 async def open_cloud(
-    data: Path, settings: Mapping[str, object] | None = None, **others: Service[Any]
+    data: Path,
+    settings: Mapping[str, object] | None = None,
+    last_exit_code: int = 0,
+    **others: Service[Any],
 ) -> AsyncIterator[IdentityCloud]:
     """Have identity run on a data folder, and other services after it."""
     real = real_world()
@@ -168,6 +171,7 @@ async def open_cloud(
     config: Config = load_config(None, sections=load_registry().CONFIG_SECTIONS)
     config = config.replace("the test", {**QUICK, **(settings or {})})
     context = RoleContext(config=config, data=data, world=world, name="control")
+    context.last_exit_code = last_exit_code
     async with (
         _on_any_host(data, others),
         open_chassis(context) as shared,

@@ -9,14 +9,16 @@ import pytest
 from click.testing import CliRunner
 
 from atoll.errors import OperatorError, RefusedError
+from atoll.roles import EXIT_ASLEEP
 from atoll.up.cli import up
 from atoll.up.environment import settings_in
 from atoll.world import real_world
 from atoll.world.cgroups import default_workers
-from identity.service import provisioned_login
+from identity.service import provisioned_login, users
 from storage.auth.keys import AccessKey, new_secret_key
 from storage.auth.static_users import identity_of
 from storage.auth.users_file import create_users_file, read_users_file, replace_first_key
+from storage.minio import resting
 from storage.minio.command import minio, server
 from storage.s3.errors import S3Error
 from storage.s3.iam.tokens import Origin, Session, SessionTokens
@@ -30,8 +32,9 @@ OWN = {"ATOLL_ACCESS_KEY": "root", "ATOLL_SECRET_KEY": "root secret"}
 
 
 @pytest.fixture
-def executed(monkeypatch):
+def executed(monkeypatch, tmp_path):
     calls = []
+    monkeypatch.setattr(resting, "SHARED_MEMORY", tmp_path / "no memory")
     monkeypatch.setattr(os, "execve", lambda _, *rest: calls.append(rest))
     return calls
 
@@ -172,6 +175,24 @@ async def test_only_the_current_key_signs_in(tmp_path, monkeypatch):
                 answer = await cloud.log_in({"system": {"all": True}}, password={"user": user})
                 is_valid = (name, secret) == key or ((name, secret) == first and key[0] != "admin")
                 assert answer.status == (201 if is_valid else 401), (key, name, secret)
+
+
+async def test_a_changed_password_outlasts_sleep_but_not_a_restart(tmp_path, monkeypatch):
+    async def signs_in(password):
+        user = {"name": "root", "password": password, "domain": {"id": "default"}}
+        return (
+            await cloud.log_in({"system": {"all": True}}, password={"user": user})
+        ).status == 201
+
+    monkeypatch.setattr(provisioned_login, "FOR_PEOPLE", provisioned_login.FOR_MACHINES)
+    key = {"provision.access_key": "root", "provision.secret_key": "root secret"}
+    async with open_cloud(tmp_path, key) as cloud:
+        changed = await cloud.identity.hash_password("changed")
+        await cloud.identity.write(users.update, provisioned_login.USER_ID, {}, changed)
+    async with open_cloud(tmp_path, key, last_exit_code=EXIT_ASLEEP) as cloud:
+        assert await signs_in("changed")
+    async with open_cloud(tmp_path, key) as cloud:
+        assert await signs_in("root secret")
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ import os
 import pytest
 from click.testing import CliRunner
 
-from storage.minio import environment, volumes
+from storage.minio import environment, resting, volumes
 from storage.minio.command import server
 
 ROOT = {"MINIO_ROOT_USER": "root", "MINIO_ROOT_PASSWORD": "root secret"}
@@ -27,6 +27,7 @@ class Container:
         monkeypatch.setattr(volumes, "IMAGE_FOLDER", self.data)
         monkeypatch.setattr(volumes, "BITNAMI_FOLDER", self.bitnami)
         monkeypatch.setattr(environment, "BITNAMI_CERTS", self.certs)
+        monkeypatch.setattr(resting, "SHARED_MEMORY", root / "no memory")
         monkeypatch.setattr(os, "execve", lambda _, command, __: self._calls.append(command))
 
     def mount(self, folder, source=NAMED, kind="ext4"):
