@@ -8,14 +8,11 @@ from typing import Final
 from atoll.http.asgi import App, Receive, Scope, Send
 from storage.auth.keys import Keys
 from storage.minio.cluster import ClusterView
+from storage.minio.paths import HEALTH_PATHS
 from storage.model.errors import StoreError
 from storage.s3.app import S3App
 from storage.s3.iam.app import IamApp
 
-PREFIX: Final = b"/minio/"
-HEALTH_PATHS: Final = frozenset(
-    b"/minio/health/" + name for name in (b"live", b"ready", b"cluster", b"cluster/read")
-)
 _ADMIN_PREFIXES: Final = (b"/minio/admin/v3/", b"/minio/admin/v4/")
 _METRICS_PREFIXES: Final = (
     b"/minio/v2/metrics/",

@@ -13,6 +13,7 @@ from atoll.metrics.hot import Labels
 from storage.fleet.status import FILLING, UP
 from storage.minio.cluster import ClusterView
 from storage.minio.errors import AdminError
+from storage.minio.paths import METRICS_PAGES
 from storage.minio.quotas import quota_bytes
 from storage.model.errors import AccountMissingError, UnavailableError
 from storage.model.listing import LIMIT_MAX, Entry, Query
@@ -21,12 +22,6 @@ from storage.proxy.engine import Engine
 
 PAGE_AGE_S_MAX: Final = 5.0
 """The metrics may be public, so a scrape must not cause reads of the store each time."""
-_PAGES: Final = {
-    b"/minio/v2/metrics/cluster": "cluster",
-    b"/minio/v2/metrics/node": "node",
-    b"/minio/v2/metrics/bucket": "bucket",
-    b"/minio/prometheus/metrics": "cluster",
-}
 _API_NAMES: Final = {
     "CreateMultipartUpload": "newmultipartupload",
     "DeleteObjects": "deletemultipleobjects",
@@ -66,7 +61,7 @@ class Metrics:
 
     async def page(self, path: bytes) -> bytes:
         """Return a recent page in Prometheus' text format; raises AdminError or StoreError."""
-        if (name := _PAGES.get(path)) is None:
+        if (name := METRICS_PAGES.get(path)) is None:
             message = "Scrape /minio/v2/metrics/cluster, node or bucket, or Atoll's /-/metrics."
             raise AdminError(501, "NotImplemented", message)
         async with self._lock:

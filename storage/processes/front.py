@@ -18,8 +18,8 @@ from atoll.browsers import is_visit, send_redirect
 from atoll.http import App, Receive, Scope, Send
 from atoll.metrics.access import ScrapeAccess
 from atoll.ticking import note_activity
-from storage.minio.app import HEALTH_PATHS
-from storage.minio.app import PREFIX as MINIO_PREFIX
+from storage.minio.paths import HEALTH_PATHS, METRICS_PAGES
+from storage.minio.paths import PREFIX as MINIO_PREFIX
 from storage.model.timestamp import HybridClock
 from storage.s3.control import ACCOUNT_HEADER
 from storage.s3.control import PREFIX as CONTROL_PREFIX
@@ -28,7 +28,7 @@ from storage.swift.web.crossdomain import PATH as CROSS_DOMAIN
 
 METRICS_PATH: Final = b"/-/metrics"
 HEALTH_PATH: Final = b"/healthcheck"
-_MONITORING_PATHS: Final = HEALTH_PATHS | {HEALTH_PATH, METRICS_PATH}
+_MONITORING_PATHS: Final = HEALTH_PATHS | {HEALTH_PATH, METRICS_PATH, *METRICS_PAGES}
 VOLUMES_PREFIX: Final = b"/-/volumes/"
 SITE_PREFIX: Final = b"/-/site/"
 _PREFIXES: Final = (

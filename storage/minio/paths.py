@@ -1,0 +1,16 @@
+"""The paths of MinIO's APIs that the shared port has to know."""
+
+from __future__ import annotations
+
+from typing import Final
+
+PREFIX: Final = b"/minio/"
+HEALTH_PATHS: Final = frozenset(
+    b"/minio/health/" + name for name in (b"live", b"ready", b"cluster", b"cluster/read")
+)
+METRICS_PAGES: Final = {
+    b"/minio/v2/metrics/cluster": "cluster",
+    b"/minio/v2/metrics/node": "node",
+    b"/minio/v2/metrics/bucket": "bucket",
+    b"/minio/prometheus/metrics": "cluster",
+}
