@@ -35,6 +35,7 @@ COPY --from=trimmed / /
 ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin ATOLL_DATA=/data/.atoll
 VOLUME /data
 EXPOSE 9000 9001
-HEALTHCHECK --interval=5s --timeout=10s --start-period=60s CMD ["healthcheck"]
+# Docker 27 and later check every 5 s during the start period. Older builders refuse --start-interval.
+HEALTHCHECK --interval=30s --timeout=10s --start-period=60s CMD ["healthcheck"]
 ENTRYPOINT ["entrypoint"]
 CMD ["server", "/data"]
