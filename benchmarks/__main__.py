@@ -36,6 +36,7 @@ SUITES = (
     "clusters",
     "three_sites",
     "idle_nodes",
+    "resting",
     "footprint",
     "peers",
     "native_reads",
