@@ -183,6 +183,26 @@ def test_another_process_follows_growth_holes_and_compaction(index):
         assert not is_open(spare_folder(index.folder))
 
 
+@pytest.mark.process
+def test_an_idle_process_follows_commits_growth_and_compaction(index):
+    def count_after(change):
+        evaluate("index.keep_snapshots(wanted=True)")
+        index.keep_snapshots(wanted=True)
+        change()
+        count = int(evaluate("index.measure()['inline']"))
+        assert index.measure()["inline"] == count
+        return count
+
+    with reader_of(index) as evaluate:
+        assert evaluate("index.measure()['inline']") == "0"
+        map_bytes = int(evaluate("index._info()['map_size']"))
+        assert count_after(lambda: fill(index)) == 100
+        assert int(evaluate("index._info()['map_size']")) > map_bytes
+        assert count_after(lambda: delete(index, range(50))) == 50
+        assert count_after(lambda: compact(index, lambda: delete(index, range(97)))) == 3
+        assert not is_open(spare_folder(index.folder))
+
+
 @pytest.mark.parametrize("is_done", [False, True])
 @pytest.mark.parametrize("step", ["raise_commit_number", "exchange_paths"])
 def test_a_crash_leaves_a_complete_index(index, step, is_done, monkeypatch):
