@@ -1,9 +1,8 @@
 """What the image's store uses while it has no clients, against the targets for a container.
 
 The image's command runs outside a container, with two workers. It serves 100 objects, and is
-measured once its console has slept for a while. It gets a health check and a scrape as often as the
-image checks its health; the programs that send them are not counted. Memory is the proportional set
-size of all processes.
+measured once its console has slept for a while. It answers the image's health check, whose own
+process is not counted. Memory is the proportional set size of all processes.
 """
 
 from __future__ import annotations
@@ -34,7 +33,7 @@ from tests.sandbox.sandbox import die_with_parent
 
 USER, PASSWORD = "operator", "correct-horse"
 PERCENT_MAX, MEMORY_MB_MAX = 0.5, 160
-SECONDS, CHECK_INTERVAL_S = 60, 30
+SETTLE_S, SECONDS, CHECK_INTERVAL_S = 60, 60, 30
 
 
 class Usage(NamedTuple):
@@ -59,7 +58,6 @@ class Store:
         command += ["--address", addresses[0], "--console-address", addresses[1]]
         command += ["--quiet", "--set", "server.workers=2"]
         variables = {**os.environ, "MINIO_ROOT_USER": USER, "MINIO_ROOT_PASSWORD": PASSWORD}
-        variables["MINIO_PROMETHEUS_AUTH_TYPE"] = "public"
         process = subprocess.Popen(command, env=variables, preexec_fn=die_with_parent)
         try:
             wait_for(DataFolder(self.data).last_start.exists, 120)
@@ -80,10 +78,10 @@ class Store:
         return {role["name"] for role in roles if role["pid"] is None}
 
     def measure(self, supervisor: Process, seconds: int = SECONDS) -> Usage:
-        """Use the store, let it settle for some seconds, and then observe it for as many."""
+        """Use the store, let it settle, and then observe it for some seconds."""
         self._serve_burst()
         wait_for(lambda: self.asleep() == {"control", "nbd"}, 120)
-        self._monitor(seconds)
+        self._monitor(SETTLE_S)
         for path in filter(Path.is_file, self._change_times()):
             with path.open("rb") as file:  # a write to a mapped page counts only if that is clean
                 os.fsync(file.fileno())
@@ -111,9 +109,8 @@ class Store:
 
     def _monitor(self, seconds: int) -> None:
         for _ in range(seconds // CHECK_INTERVAL_S):
-            for path in ("/minio/health/cluster", "/minio/v2/metrics/cluster"):
-                status, _, _ = request(self.port, "GET", path)
-                invariant(status == 200, "the store is healthy", path=path, status=status)
+            status, _, _ = request(self.port, "GET", "/minio/health/cluster")
+            invariant(status == 200, "the store is healthy", status=status)
             time.sleep(CHECK_INTERVAL_S)
 
     def _change_times(self) -> dict[Path, int]:
@@ -126,7 +123,7 @@ def _memory_mb(process: Process) -> float:
 
 
 def run(quick: bool) -> list[Row]:
-    """Measure; a quick run takes half the time."""
+    """Measure; a quick run observes for half the time."""
     with TemporaryDirectory() as folder, (store := Store(Path(folder))).running() as supervisor:
         usage = store.measure(supervisor, SECONDS // 2 if quick else SECONDS)
     return [

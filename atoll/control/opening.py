@@ -49,7 +49,6 @@ async def open_services(
     """Open the services in their order; yield the application of each, by name.
 
     Args:
-        context: the context of the role's process.
         chassis: what the services share.
         services: by name.
         port: the port on which all of them are served.
