@@ -49,6 +49,7 @@ async def open_services(
     """Open the services in their order; yield the application of each, by name.
 
     Args:
+        context: the context of the role's process.
         chassis: what the services share.
         services: by name.
         port: the port on which all of them are served.
@@ -73,14 +74,9 @@ async def open_services(
         for name, service in services.items():
             tables = None
             if service.schema is not None:
+                settings, commit_log = config[DatabaseSettings], chassis.commit_log
                 tables = await stack.enter_async_context(
-                    open_database(
-                        service.schema,
-                        config[DatabaseSettings],
-                        context.data,
-                        world,
-                        chassis.commit_log,
-                    )
+                    open_database(service.schema, settings, context.data, world, commit_log)
                 )
             handed = ServiceContext(
                 config=config,
