@@ -6,6 +6,7 @@ from collections.abc import AsyncGenerator
 from contextlib import aclosing
 
 from storage.model.container import ContainerRecord
+from storage.model.object import NULL_VERSION
 from storage.model.row import STORAGE_CLASS
 from storage.model.timestamp import milliseconds
 from storage.model.version_rows import VersionEntry, VersionQuery
@@ -47,6 +48,8 @@ async def _entries(
             await ListedReferences(engine).resolve(bucket, page, access)
         for entry in page:
             if previous is not None:
+                if _is_repeated(entry, previous):
+                    continue
                 yield previous, before != previous.name != entry.name
                 before = previous.name
             previous = entry
@@ -55,6 +58,17 @@ async def _entries(
         query = query._replace(key_marker=page[-1].name, version_marker=page[-1].version)
     if previous is not None:
         yield previous, before != previous.name
+
+
+def _is_repeated(entry: VersionEntry, previous: VersionEntry) -> bool:
+    """Return whether an entry is newer than the null version that was listed before it.
+
+    If the null version at the end of a page is overwritten, it becomes the newest of its name, and
+    the next page lists the others again. Rules would then take them for older ones.
+    """
+    if entry.name != previous.name or previous.version != NULL_VERSION:
+        return False
+    return bool(entry.row and previous.row and entry.row.created > previous.row.created)
 
 
 class _Position:

@@ -160,35 +160,36 @@ class Lifecycle:
         name = start
         needs_sizes = any(rule.filter.has_size for rule in rules)
         walk = walk_versions(self._engine, bucket, start, needs_sizes=needs_sizes)
-        newest: list[VersionEntry] = []  # of the current name, as many as a rule can keep
+        newest: list[bytes] = []  # the name's versions so far, as many as a rule can keep
         async with aclosing(walk) as versions:
             async for entry, version in versions:
                 if entry.name != name:
                     if must_stop():
                         return name
                     name, newest = entry.name, []
-                if len(newest) <= NONCURRENT_KEPT_MAX:
-                    newest.append(entry)
                 report.versions += 1
                 with isolate_object(bucket, entry.name, entry.version):
                     rule = await self._due_rule(bucket, rules, entry, version, calendar)
                     if rule and await self._has_kept_versions(bucket, rule, version, newest):
                         await self._remove(bucket, entry, version, report)
+                # A replaced null version is listed beside its successor until its row is removed.
+                if len(newest) <= NONCURRENT_KEPT_MAX and entry.version not in newest:
+                    newest.append(entry.version)
         return None
 
     async def _has_kept_versions(
-        self, bucket: ContainerRecord, rule: Rule, version: Version, newest: list[VersionEntry]
+        self, bucket: ContainerRecord, rule: Rule, version: Version, newest: list[bytes]
     ) -> bool:
         """Return whether the current version and those that a rule keeps still exist.
 
         If a client has deleted one since the listing, an older version has taken its place.
         """
-        if version.replaced_s is None or not rule.noncurrent_kept:
+        if version.replaced_s is None:
             return True
-        for entry in newest[: rule.noncurrent_kept + 1]:
-            if await self._engine.object(bucket, entry.name, entry.version) is None:
+        for kept in newest[: rule.noncurrent_kept + 1]:
+            if await self._engine.object(bucket, version.name, kept) is None:
                 return False
-        return True
+        return len(newest) > rule.noncurrent_kept
 
     async def _due_rule(
         self,
