@@ -5,11 +5,12 @@ Only one task at a time reads and applies a subject, so an older state never fol
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from contextlib import aclosing, suppress
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import aclosing, contextmanager, suppress
 from typing import Final
 
 from atoll.concurrency import gather
+from atoll.features import FeatureUnavailableError
 from storage.duties.failures import isolate
 from storage.importer.history import local_versions
 from storage.importer.source import SourceError
@@ -25,6 +26,8 @@ from storage.proxy.agreement.key_locks import KeyLocks
 from storage.proxy.hidden_containers import purge_bucket
 from storage.s3.configuration import Configurations
 from storage.s3.errors import S3Error
+from storage.s3.lifecycle.document import activate_features, parse_lifecycle
+from storage.s3.lifecycle.expiration import LIFECYCLE
 from storage.s3.names import OWNER, BucketNames
 from storage.sites.exports import BucketState, Exports
 from storage.sites.lease import Lease
@@ -42,6 +45,15 @@ _LOCK_MARGIN_S: Final = 600
 
 class PostponedError(Exception):
     """A subject takes long, or needs another attempt. This is no failure."""
+
+
+@contextmanager
+def _as_source_error() -> Iterator[None]:
+    """Report a setting that needs this site's upgrade as an expected failure, which is retried."""
+    try:
+        yield
+    except FeatureUnavailableError as error:
+        raise SourceError(str(error)) from error
 
 
 class Mirror:
@@ -183,7 +195,7 @@ class Mirror:
             if subject.container and not subject.name and state.value is None:
                 await self._delete_container(subject, state.changed, is_quick)
                 return state.changed
-            with self._site.request():
+            with self._site.request(), _as_source_error():
                 if subject.name:
                     key = None if state.value is None else KeyObject(*state.value)
                     await StoredKeys(self._site).write(subject, key, self._accounts)
@@ -219,6 +231,8 @@ class Mirror:
         # A policy may deny what an ACL grants, so the documents come first.
         documents, configurations = local.documents if local else {}, Configurations(store)
         for kind, document in remote.documents.items() - documents.items():
+            if kind == LIFECYCLE:  # a node that cannot parse the rules fails the bucket's reads
+                await activate_features(parse_lifecycle(document), store.features)
             await configurations.put(container, kind, document)
         if container.written != remote.written:
             changes[TIMES] = remote.written.hex() * 2

@@ -9,17 +9,21 @@ import pytest
 import trio
 
 from atoll.errors import OperatorError
+from atoll.features import FixedFeatures
 from storage.auth.access_keys import AccessKeys
 from storage.auth.users_file import User
 from storage.device import change_log
 from storage.importer.source import SourceError
 from storage.model.errors import ReadOnlyError
+from storage.model.features import VERSION_LIMITS
 from storage.model.imports import IMPORTED, foreign_write_id
 from storage.model.mutation import PutObject
 from storage.model.object import NULL_VERSION
 from storage.node.site_record import Checkpoint
 from storage.proxy.agreement.voters import Voters
+from storage.s3.configuration import Configurations
 from storage.s3.encryption.keyring import Keyring
+from storage.s3.lifecycle.expiration import LIFECYCLE
 from storage.s3.names import BucketNames
 from storage.sites import change_feed, exports
 from storage.sites.coverage import Coverage, coverage
@@ -55,6 +59,25 @@ async def assert_equal(primary, standby):
             ours, theirs = (getattr(site, read) for site in (standby, primary))
             assert await ours(key, VersionId=version) == await theirs(key, VersionId=version)
     assert await standby.differences() == []
+
+
+async def test_a_lifecycle_rule_waits_until_all_nodes_can_read_it(sites, autojump_clock):
+    a, b = sites
+    await b.follow(a)
+    b.store.features = FixedFeatures([VERSION_LIMITS])
+    rules = (
+        b"<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter/>"
+        b"<NoncurrentVersionExpiration><NewerNoncurrentVersions>1</NewerNoncurrentVersions>"
+        b"</NoncurrentVersionExpiration></Rule></LifecycleConfiguration>"
+    )
+    bucket = await a.store.container("AUTH_test", "photos")
+    await Configurations(a.store).put(bucket, LIFECYCLE, rules)
+    assert not await b.is_complete(5)
+    with pytest.raises(ApiError, match="NoSuchLifecycleConfiguration"):
+        await b.call("GetBucketLifecycleConfiguration")
+    b.store.features = FixedFeatures()
+    await assert_equal(a, b)
+    assert (await b.call("GetBucketLifecycleConfiguration"))["Rules"]
 
 
 async def test_everything_about_a_bucket_follows(sites, monkeypatch, autojump_clock):
