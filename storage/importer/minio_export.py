@@ -11,7 +11,8 @@ from typing import Any, Final
 from zipfile import BadZipFile, ZipFile
 
 from atoll.errors import OperatorError
-from storage.s3.policy import Kind, PolicyError, parse_new_policy
+from storage.s3.iam.limits import MINIO_POLICY_SIZE_MAX
+from storage.s3.policy import POLICY_BYTES_MAX, Kind, PolicyError, parse_new_policy
 from storage.s3.policy.minio_dialect import as_list, own_keys_denial, s3_statement
 
 FILE_BYTES_MAX: Final = 32 * 1024 * 1024
@@ -106,7 +107,7 @@ def _file(files: ZipFile, name: str) -> dict[str, Any]:
 def _read(files: ZipFile, requester: tuple[str, str] | None) -> IamExport:
     export = IamExport()
     for name, document in _file(files, "policies").items():
-        if text := _policy(f"policy {name}", document, export.omissions):
+        if text := _policy(f"policy {name}", document, export.omissions, MINIO_POLICY_SIZE_MAX):
             export.policies[name] = text
     mappings, accounts = _file(files, "user_mappings"), _file(files, "svcaccts")
     for name, user in _file(files, "users").items():
@@ -172,7 +173,12 @@ def _add_service_account(export: IamExport, name: str, account: dict[str, Any]) 
     export.keys[name] = ExportedKey(parent.user, secret, is_active, policy, expires_s)
 
 
-def _policy(subject: str, document: dict[str, Any], omissions: list[str]) -> str:
+def _policy(
+    subject: str,
+    document: dict[str, Any],
+    omissions: list[str],
+    size_bytes_max: int = POLICY_BYTES_MAX,
+) -> str:
     """Return a document that means here what it means at MinIO; empty if nothing is left of it."""
     statements = as_list(document["Statement"])
     translated = [(s3_statement(statement), _key_denial(statement)) for statement in statements]
@@ -183,7 +189,7 @@ def _policy(subject: str, document: dict[str, Any], omissions: list[str]) -> str
     text = _document(kept + denials)
     try:
         if text:
-            parse_new_policy(text, Kind.IDENTITY)
+            parse_new_policy(text, Kind.IDENTITY, size_bytes_max=size_bytes_max)
     except PolicyError as error:
         denies = any(statement.get("Effect") == "Deny" for statement in kept)
         result = "denies everything" if denies else "allows nothing"

@@ -100,6 +100,15 @@ async def test_keys_keep_their_rights_and_gain_none(
     assert await rights(both, "expires") == ""
 
 
+async def test_a_policy_may_outgrow_minios_limit_in_the_translation(both: Migration) -> None:
+    await both.create()
+    await both.old.put("a")
+    names = [BUCKET, *(f"{number:063}" for number in range(150))]
+    many = policy("s3:*", Resource=[f"arn:aws:s3:::{name}/*" for name in names])
+    await start(both, archive(policies={"write": many}))
+    assert await rights(both, "alice") == "rwl"
+
+
 async def test_a_repeat_adds_what_is_new_and_restores_nothing(
     both: Migration, autojump_clock: MockClock
 ) -> None:
