@@ -26,6 +26,7 @@ from storage.s3.configuration import Configurations
 from storage.s3.errors import S3Error
 from storage.s3.lifecycle.document import activate_features, parse_lifecycle
 from storage.s3.lifecycle.expiration import LIFECYCLE
+from storage.s3.lifecycle.keep_deleted import RULE_ID
 from storage.s3.marks import OBJECT_LOCK, VERSIONING
 from storage.s3.names import BucketNames, is_addressable, is_marked
 
@@ -94,6 +95,12 @@ async def find_obstacle(engine: Engine, job: Import, name: str) -> str:
         return "its import was finished, and another one could undo the deletions made since"
     if await engine.list_versions(container, VersionQuery(limit=1)):
         return "it is not empty here, and the source's rules could publish or expire its objects"
+    rules = await Configurations(engine).get(container, LIFECYCLE, parse_lifecycle)
+    if any(rule.id == RULE_ID for rule in rules or ()):  # a default may have added it unnoticed
+        return (
+            f"its rule {RULE_ID} here would expire the source's old versions "
+            f"(to remove it, run: atoll bucket set {name} --keep-deleted forever)"
+        )
     return ""
 
 

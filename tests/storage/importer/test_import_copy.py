@@ -399,6 +399,23 @@ async def test_the_configuration_of_a_source_never_applies_to_earlier_objects(
     assert (await both.run()).state is ImportState.COMPLETE
 
 
+async def test_the_rule_of_a_protected_bucket_never_expires_imported_versions(
+    both: Migration, autojump_clock: MockClock
+) -> None:
+    await both.create()
+    await both.old.put("a", b"data")
+    await both.new.call("CreateBucket")
+    await both.new.call("PutBucketVersioning", VersioningConfiguration={"Status": "Enabled"})
+    rule = {"ID": "atoll-keep-deleted", "Filter": {}, "Status": "Enabled"}
+    rules = {"Rules": [{**rule, "NoncurrentVersionExpiration": {"NoncurrentDays": 7}}]}
+    await both.new.call("PutBucketLifecycleConfiguration", LifecycleConfiguration=rules)
+    with pytest.raises(OperatorError, match="--keep-deleted forever"):
+        await both.start()
+    await both.new.call("DeleteBucketLifecycle")
+    assert (await both.run()).state is ImportState.COMPLETE
+    assert await both.new.get("a") == b"data"
+
+
 async def test_an_acl_that_was_set_here_is_a_change_made_here(
     both: Migration, autojump_clock: MockClock
 ) -> None:
