@@ -34,6 +34,7 @@ class History:
     Attributes:
         then: the newest version or delete marker that is not later than the time.
         successor: the oldest one that is later.
+        successor_replaced_ms: when the successor was itself replaced; None if it is current.
         later: how many are later.
         has_later_null: whether one of those is the null version, which replaces its predecessor.
     """
@@ -41,6 +42,7 @@ class History:
     current: ListedObject
     then: ListedObject | None = None
     successor: ListedObject | None = None
+    successor_replaced_ms: int | None = None
     later: int = 0
     has_later_null: bool = False
 
@@ -51,6 +53,7 @@ class History:
         if version.modified_ms <= time_ms:
             self.then = version
         else:
+            self.successor_replaced_ms = self.successor.modified_ms if self.successor else None
             self.successor = version
             self.later += 1
             self.has_later_null |= version.version_id == "null"
@@ -98,8 +101,10 @@ class Expiry(NamedTuple):
             return _EXPIRED if self._may_remove(selective, missing) else ""
         if self.versioning_changed_ms > time_ms:
             return _UNVERSIONED
-        if self._may_remove(list(self.rules), missing) or self._had_other_rules(
-            successor.modified_ms
+        if (
+            self._may_remove(list(self.rules), missing)
+            or self._had_other_rules(successor.modified_ms)
+            or self._may_have_counted(history)
         ):
             return _EXPIRED
         return _ONLY_DELETION if successor.is_delete_marker else ""
@@ -116,6 +121,14 @@ class Expiry(NamedTuple):
             )
         )
 
+    def limits_versions(self, prefix: str) -> bool:
+        """Return whether a new version under a prefix may cause the removal of an old one."""
+        return any(
+            rule.filter.prefix.startswith(prefix) or prefix.startswith(rule.filter.prefix)
+            for rule in self.rules
+            if rule.noncurrent_kept
+        )
+
     def _may_remove(self, rules: list[Rule], version: Version) -> bool:
         """Apply rules to a version whose size and tags are unknown."""
         widened = (rule._replace(filter=Filter(rule.filter.prefix)) for rule in rules)
@@ -126,6 +139,14 @@ class Expiry(NamedTuple):
     def _had_other_rules(self, replaced_ms: int) -> bool:
         """Return whether former rules, which are unknown, had time to remove a replaced version."""
         return due_s(replaced_ms / 1000, 1, self.day_s) <= self.lifecycle_changed_ms / 1000
+
+    def _may_have_counted(self, history: History) -> bool:
+        """Return whether a former rule on the number of versions could remove an older version.
+
+        Such a rule acts at once, but keeps at least the newest noncurrent version.
+        """
+        replaced_ms = history.successor_replaced_ms
+        return replaced_ms is not None and replaced_ms <= self.lifecycle_changed_ms
 
 
 def _is_selective(rule: Rule) -> bool:

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import math
 from typing import Final, NamedTuple
 
 from atoll.aws.xml import content_of, document
 from storage.buckets.bucket import Bucket, root_of
 from storage.s3.lifecycle.document import ROOT, parse_lifecycle
 from storage.s3.lifecycle.keep_deleted import RULE_ID, keep_deleted_rule
-from storage.s3.lifecycle.rules import Rule
+from storage.s3.lifecycle.rules import Filter, Rule
 
 ENABLED: Final = "Enabled"
 SUSPENDED: Final = "Suspended"
@@ -50,7 +51,14 @@ class Protection(NamedTuple):
         """Return whether a new period may remove existing versions earlier; ask the user first."""
         if days is None or not self.versioning:
             return False
-        return self.days is None or days < self.days
+        # A client may have edited the rule, so that it spares versions which the new one does not.
+        return not any(
+            rule.id == RULE_ID
+            and rule.filter == Filter()
+            and not rule.noncurrent_kept
+            and (rule.noncurrent_days or math.inf) <= days
+            for rule in self.rules
+        )
 
 
 async def read_protection(bucket: Bucket) -> Protection:

@@ -30,6 +30,10 @@ _FORGOTTEN: Final = (
     "The bucket has not kept every version since then. Objects that are gone without a trace are "
     "not counted here, and do not come back."
 )
+_DISPLACES: Final = (
+    "A lifecycle rule limits the number of versions, so each change may remove an object's oldest "
+    "version for good. To keep them all, disable that rule first."
+)
 
 
 def parse_time_ms(text: str, now_ms: int) -> int:
@@ -122,7 +126,10 @@ async def restore_bucket(
         click.echo("Skipped objects stay as they are; see --best-effort in the help.")
     if expiry.may_have_forgotten(time_ms, prefix):
         click.echo(_FORGOTTEN)
-    if dry_run or not (preview.counts[Action.RESTORE] or preview.counts[Action.DELETE]):
+    has_changes = preview.counts[Action.RESTORE] or preview.counts[Action.DELETE]
+    if has_changes and expiry.limits_versions(prefix):
+        click.echo(_DISPLACES)
+    if dry_run or not has_changes:
         return not preview.counts[Action.SKIP]
     if not yes:
         confirm()

@@ -4,14 +4,20 @@ import pytest
 
 from atoll.aws.s3_client import S3Client
 from storage.buckets.bucket import Bucket
+from storage.s3.settings import S3Settings
 from tests.storage.s3.replication.replication_steps import serve
 from tests.storage.s3.s3_harness import s3_api
 from tests.storage.s3.test_s3_client import endpoint
 
 
 @pytest.fixture
-async def s3(autojump_clock):
-    async with s3_api() as api:
+def like_minio():
+    return False
+
+
+@pytest.fixture
+async def s3(autojump_clock, like_minio):
+    async with s3_api(S3Settings(minio_compatibility=like_minio)) as api:
         yield api
 
 

@@ -5,6 +5,8 @@ import pytest
 from atoll.aws.s3_client import RemoteS3Error
 from storage.buckets.bucket import Bucket
 from storage.buckets.keep_deleted import keep_deleted, read_protection, set_versioning
+from storage.s3.lifecycle.keep_deleted import RULE_ID
+from tests.storage.s3.lifecycle.lifecycle_steps import set_rules
 
 OTHER_RULES = [
     {
@@ -45,6 +47,27 @@ async def test_only_a_shorter_period_endangers_existing_versions(bucket):
     assert [protection.is_shortened_by(days) for days in (6, 7, None)] == [True, False, False]
     await keep_deleted(bucket, None)
     assert (await read_protection(bucket)).is_shortened_by(1000)
+
+
+@pytest.mark.parametrize("like_minio", [True])
+async def test_a_rule_that_counts_versions_is_shorter_than_any_period(bucket, tester):
+    rule = {"ID": "few", "Filter": {}, "Status": "Enabled"}
+    rule["NoncurrentVersionExpiration"] = {"NewerNoncurrentVersions": 3}
+    await set_rules(tester, rule, bucket="photos")
+    for days in 1, None:
+        await keep_deleted(bucket, days)
+        assert (await read_protection(bucket)).shorter_rules == ["few"]
+
+
+@pytest.mark.parametrize(
+    ("prefix", "kept"), [("logs/", {}), ("", {"NewerNoncurrentVersions": 3})], ids=str
+)
+async def test_replacing_an_edited_rule_endangers_what_it_spared(bucket, tester, prefix, kept):
+    await set_versioning(bucket, is_on=True)
+    rule = {"ID": RULE_ID, "Filter": {"Prefix": prefix}, "Status": "Enabled"}
+    rule["NoncurrentVersionExpiration"] = {"NoncurrentDays": 7, **kept}
+    await set_rules(tester, rule, bucket="photos")
+    assert (await read_protection(bucket)).is_shortened_by(30)
 
 
 async def test_a_missing_bucket_is_an_error(client):

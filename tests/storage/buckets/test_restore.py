@@ -1,8 +1,12 @@
 """A restore returns each object to its earlier state, or says that it cannot."""
 
+import multiprocessing
+import re
+import sys
 import time
-import tracemalloc
 from contextlib import suppress
+from functools import partial
+from pathlib import Path
 from random import Random
 
 import pytest
@@ -156,6 +160,41 @@ async def test_an_older_version_does_not_stand_in_for_an_expired_one(s3, bucket,
     assert await restore(bucket, time_ms) == {"k": "skip"}
 
 
+async def keep_newest(bucket, tester, count):
+    await set_versioning(bucket, is_on=True)
+    rule = steps.rule(NoncurrentVersionExpiration={"NewerNoncurrentVersions": count})
+    await steps.set_rules(tester, rule, bucket="photos")
+
+
+@pytest.mark.parametrize("like_minio", [True])
+@pytest.mark.parametrize("is_rule_deleted", [False, True])
+async def test_an_object_that_had_too_many_versions_is_not_deleted(
+    s3, bucket, client, tester, is_rule_deleted
+):
+    await keep_newest(bucket, tester, 1)
+    await write(bucket, busy="1", calm="2")
+    time_ms = await now_ms(bucket)
+    await write(bucket, busy="3", calm="4", new="5")
+    await write(bucket, busy="6")
+    await expire(s3, 0.001)
+    if is_rule_deleted:
+        await tester.call("DeleteBucketLifecycle", Bucket="photos")
+    assert await restore(bucket, time_ms) == {"busy": "skip", "calm": "restore", "new": "delete"}
+    assert await contents(client) == {"busy": "6", "calm": "2"}
+    if is_rule_deleted:
+        assert await restore(bucket, time_ms) == {"busy": "skip"}
+
+
+@pytest.mark.parametrize("like_minio", [True])
+async def test_the_preview_warns_that_copies_displace_counted_versions(bucket, tester, capsys):
+    await keep_newest(bucket, tester, 2)
+    await write(bucket, k="1")
+    await trio.sleep(2)
+    await write(bucket, k="2")
+    await restore_bucket(bucket, "1s", "", [], best_effort=False, dry_run=True, yes=False)
+    assert "oldest version for good" in capsys.readouterr().out
+
+
 async def test_a_suspended_bucket_is_refused_and_its_null_version_survives(bucket, client):
     await set_versioning(bucket, is_on=True)
     await write(bucket, k="1")
@@ -277,19 +316,21 @@ class DeletedObjects:
         return f"<ListVersionsResult>{more * (last < self.count)}{entries}</ListVersionsResult>"
 
 
-async def restore_mock(count, nth=1):
-    store = DeletedObjects(count, nth)
+def peak_kib_after_restore(count):
+    """Restore every hundredth object of a mock; return the process's peak memory so far."""
+    store = DeletedObjects(count, 100)
     flags = {"best_effort": False, "dry_run": False, "yes": True}
-    assert await restore_bucket(Bucket(store, "b"), "1995-01-01T00:00Z", "", [], **flags)
-    assert store.copies == count // nth
+    bucket = Bucket(store, "b")
+    assert trio.run(partial(restore_bucket, bucket, "1995-01-01T00:00Z", "", [], **flags))
+    assert store.copies == count // 100
+    return int(re.search(r"VmHWM:\s*(\d+)", Path("/proc/self/status").read_text())[1])
 
 
 @pytest.mark.long
-async def test_memory_does_not_grow_with_the_bucket():
-    peaks = []
-    for count in 3000, 15_000:
-        tracemalloc.start()
-        await restore_mock(count)
-        peaks.append(tracemalloc.get_traced_memory()[1])
-        tracemalloc.stop()
-    assert peaks[1] < 1.05 * peaks[0]
+@pytest.mark.process
+def test_a_million_objects_take_no_more_memory_than_ten_thousand():
+    # It needs a new process, because earlier tests have raised the peak of this one.
+    with multiprocessing.get_context("spawn").Pool(1) as pool:
+        few, many = pool.map_async(peak_kib_after_restore, (10_000, 1_000_000)).get(600)
+    sys.stdout.write(f"peak memory: {few} KiB, then {many} KiB\n")
+    assert many < few + 4096  # half of what one pointer for each object would take
