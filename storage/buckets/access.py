@@ -31,7 +31,7 @@ async def set_access(bucket: Bucket, access: str, prefix: str = "") -> None:
     `PRIVATE` without a prefix removes every statement that allows everybody something.
 
     Raises:
-        OperatorError: the bucket's ACL keeps it public.
+        OperatorError: the bucket's ACL keeps it public, or a wider statement does so for a prefix.
     """
     policy = await _policy(bucket)
     removes_all = access == PRIVATE and not prefix
@@ -54,6 +54,10 @@ async def set_access(bucket: Bucket, access: str, prefix: str = "") -> None:
         raise OperatorError(
             f"{bucket.name} is still public through its ACL; "
             f"run: aws s3api put-bucket-acl --acl private --bucket {bucket.name}"
+        )
+    if access == PRIVATE and (wider := _public_above(statements, f"{bucket.name}/{prefix}")):
+        raise OperatorError(
+            f"{bucket.name}/{prefix} is still public, because the policy opens {wider[0]}"
         )
 
 
@@ -101,6 +105,12 @@ def _grants(statements: list[_Statement]) -> set[tuple[str, str, str]]:
         for action in _as_list(statement.get("Action", "*"))
         for resource in _as_list(statement.get("Resource", "*"))
     }
+
+
+def _public_above(statements: list[_Statement], path: str) -> list[str]:
+    """Return the public resources that contain all objects whose paths begin with `path`."""
+    grants = _grants([one for one in statements if _is_public(one)])
+    return sorted(one for _, one, _ in grants if one.endswith("*") and path.startswith(one[:-1]))
 
 
 def _covered(

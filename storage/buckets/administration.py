@@ -32,7 +32,7 @@ class Retention(NamedTuple):
     days: int = 0
 
 
-async def create_bucket(bucket: Bucket) -> bool:
+async def create_bucket(bucket: Bucket, *, with_lock: bool = False) -> bool:
     """Create a bucket; return False if the caller has it already."""
     try:
         await bucket.request("GET", query={"versioning": ""})  # in us-east-1, a PUT would not tell
@@ -40,10 +40,22 @@ async def create_bucket(bucket: Bucket) -> bool:
     except RemoteS3Error as error:
         if error.code not in ("NoSuchBucket", "AccessDenied"):
             raise
+    headers = {"x-amz-bucket-object-lock-enabled": "true"} if with_lock else {}
     try:
-        await bucket.request("PUT")
+        await bucket.request("PUT", headers=headers)
     except RemoteS3Error as error:
         if error.code != "BucketAlreadyOwnedByYou":
+            raise
+        return False
+    return True
+
+
+async def delete_if_empty(bucket: Bucket) -> bool:
+    """Delete a bucket; return False if it has objects or old versions."""
+    try:
+        await bucket.request("DELETE")
+    except RemoteS3Error as error:
+        if error.code != "BucketNotEmpty":
             raise
         return False
     return True

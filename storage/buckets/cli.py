@@ -177,25 +177,27 @@ def set_command(data: Path, endpoint_url: str | None, name: str, yes: bool, **fl
 @_yes_option
 def delete(data: Path, endpoint_url: str | None, name: str, force: bool, yes: bool) -> None:
     """Delete the bucket NAME, which must have no objects and no old versions."""
-    from atoll.aws.s3_client import RemoteS3Error
     from atoll.console import progress
-    from storage.buckets.administration import delete_versions
+    from storage.buckets.administration import delete_if_empty, delete_versions, read_retention
 
     async def command(connection: Connection) -> None:
         bucket = connection.bucket(name)
         if force:
             where = f"{name} at {connection.endpoint.url}"
             _confirm([f"All objects and versions in {where} will be deleted for good."], yes=yes)
-            with progress(f"Emptying {name}"):
-                await delete_versions(bucket)
-        try:
-            await bucket.request("DELETE")
-        except RemoteS3Error as error:
-            if error.code != "BucketNotEmpty" or force:
-                raise
+        # This attempt and the check for locks come first, so that no bucket is emptied in vain.
+        if await delete_if_empty(bucket):
+            return
+        if not force:
+            raise OperatorError(f"{name} has objects or old versions; --force deletes them")
+        if await read_retention(bucket) is not None:
             raise OperatorError(
-                f"{name} has objects or old versions; --force deletes them"
-            ) from None
+                f"{name} has object lock, so --force might delete only a part of it; "
+                "delete its versions with an S3 client"
+            )
+        with progress(f"Emptying {name}"):
+            await delete_versions(bucket)
+        await bucket.request("DELETE")
 
     _run(data, endpoint_url, command)
     click.echo(f"deleted {name}")

@@ -13,6 +13,7 @@ from typing import Any, Final
 from atoll.aws.s3_client import S3Endpoint
 from atoll.data_folder import DEFAULT_FOLDER
 from atoll.errors import OperatorError
+from atoll.world import DiskError, real_world
 from storage.buckets.connection import local_endpoint, remote_endpoint
 
 LOCAL: Final = "local"
@@ -69,18 +70,18 @@ class Aliases:
         """Add or replace an alias; raises `OperatorError`."""
         if not _NAME.fullmatch(name):
             raise OperatorError(f"{name!r} must be a letter, followed by letters, digits, _ or -")
-        config = self._read()
         keys = {"accessKey": endpoint.access_key, "secretKey": endpoint.secret}
-        config["aliases"][name] = {"url": endpoint.url, **keys, "api": "s3v4", "path": "auto"}
-        new = self.folder / "config.json.new"
+        disk = real_world().disk
         try:
             self.folder.mkdir(0o700, parents=True, exist_ok=True)
-            new.touch(0o600)
-            new.write_text(json.dumps(config, indent=2))
-            new.replace(self.folder / "config.json")
-        except OSError as error:
+            with disk.locked(self.folder):  # a health check may set an alias beside an init script
+                config = self._read()
+                alias = {"url": endpoint.url, **keys, "api": "s3v4", "path": "auto"}
+                config["aliases"][name] = alias
+                disk.replace(self.folder / "config.json", json.dumps(config, indent=2).encode())
+        except (OSError, DiskError) as error:
             raise OperatorError(
-                f"cannot write to {self.folder}: {error.strerror}; set MC_CONFIG_DIR, or use the "
+                f"cannot write to {self.folder} ({error}); set MC_CONFIG_DIR, or use the "
                 f"alias {LOCAL}"
             ) from error
 

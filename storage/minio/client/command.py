@@ -17,7 +17,7 @@ from atoll.errors import OperatorError
 from atoll.times import format_time_ms, parse_time_ms
 from atoll.world import real_world, wall_ms
 from storage.buckets.access import PRIVATE, read_access, set_access
-from storage.buckets.administration import Retention, create_bucket, list_buckets, set_retention
+from storage.buckets.administration import create_bucket, list_buckets, read_retention
 from storage.buckets.bucket import Bucket, root_of
 from storage.buckets.connection import Connection, run_connected
 from storage.buckets.keep_deleted import set_versioning
@@ -129,11 +129,12 @@ def mb(
 
     async def create(name: str, folder: str, connection: Connection) -> None:
         bucket = connection.bucket(name)
-        is_new = await create_bucket(bucket)
+        is_new = await create_bucket(bucket, with_lock=with_lock)
         if not (is_new or ignore_existing or folder):
             raise OperatorError(f"you already own the bucket {name}; add --ignore-existing")
-        if is_new and with_lock:
-            await set_retention(bucket, Retention())
+        # MinIO's client succeeds here, and scripts that run at every start rely on that.
+        if with_lock and not is_new and await read_retention(bucket) is None:
+            click.echo(f"Warning: {name} exists already, and has no object lock.", err=True)
         if with_versioning:
             await set_versioning(bucket, is_on=True)
         if folder:

@@ -3,6 +3,8 @@
 import json
 import re
 import shlex
+import time
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from types import SimpleNamespace
 
@@ -16,6 +18,7 @@ from storage.buckets import administration, connection
 from storage.buckets.cli import bucket_group
 from storage.minio import encryption
 from storage.minio.app import MinioApp
+from storage.minio.client.aliases import Aliases
 from storage.minio.client.command import mc
 from storage.s3.settings import S3Settings
 from tests.storage.s3.replication.replication_steps import serve
@@ -90,6 +93,19 @@ async def test_life_of_a_bucket(s3, tester, monkeypatch):
     await run("bucket delete photos --force", fails="add --yes")
     await run("bucket delete photos --force --yes")
     await run("bucket show photos", fails="NoSuchBucket")
+
+
+async def test_a_bucket_that_cannot_be_deleted_is_not_emptied(s3, tester):
+    for name in "photos", "locked":
+        await run(f"bucket create {name}")
+        await tester.request("PUT", f"/{name}/k")
+    deny = DENY | {"Action": "s3:DeleteBucket", "Resource": "arn:aws:s3:::photos"}
+    await tester.call("PutBucketPolicy", Bucket="photos", Policy=json.dumps({"Statement": deny}))
+    await run("bucket set locked --retention compliance:1d --yes")
+    await tester.request("PUT", "/locked/retained")
+    for name, message in ("photos", "AccessDenied"), ("locked", "object lock"):
+        await run(f"bucket delete {name} --force --yes", fails=message)
+        assert (await tester.request("GET", f"/{name}/k")).status == 200
 
 
 async def test_retention_needs_confirmation(s3):
@@ -195,6 +211,32 @@ async def test_anonymous_access_keeps_other_statements(s3, tester, monkeypatch, 
     assert json.loads(stored["Policy"])["Statement"] == [DENY]
     await tester.call("PutBucketAcl", Bucket="photos", ACL="public-read")
     await run("mc anonymous set none s/photos", fails="still public")
+
+
+async def test_mc_does_not_claim_a_protection_that_is_missing(s3, monkeypatch):
+    monkeypatch.setenv("MC_HOST_s", "http://TEST-TESTER:testing-secret@s3.localhost")
+    await run("mc mb s/photos")
+    assert "no object lock" in await run("mc mb -p --with-lock s/photos")
+    for _ in range(2):
+        assert "no object lock" not in await run("mc mb -p --with-lock s/locked")
+    assert [(await settings(name))["object_lock"] for name in ("photos", "locked")] == [False, True]
+    await run("mc anonymous set download s/photos/pub/")
+    await run("mc anonymous set none s/photos/other/")
+    await run("mc anonymous set none s/photos/pub/secret/", fails="still public")
+
+
+def test_aliases_that_are_set_at_the_same_time_are_all_saved(tmp_path, monkeypatch):
+    def read_slowly(self, read=Aliases._read):
+        config = read(self)
+        time.sleep(0.005)
+        return config
+
+    monkeypatch.setattr(Aliases, "_read", read_slowly)
+    aliases, names = Aliases(tmp_path, {}), [f"a{number}" for number in range(8)]
+    endpoint = aliases.endpoint(URL, "key", "secret")
+    with ThreadPoolExecutor(8) as pool:
+        list(pool.map(partial(aliases.save, endpoint=endpoint), names))
+    assert [aliases.find(name) for name in names] == 8 * [endpoint]
 
 
 async def test_mc_refuses_what_it_does_not_do(s3):
