@@ -26,6 +26,7 @@ PUBLISHED = (  # short suites first, so that a broken setup fails early
     "volume_peers",
     "clusters",
     "peers",
+    "native_reads",
     "disks.lone_puts",
     "disks.throttled",
     "disks.aging",
