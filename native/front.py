@@ -252,16 +252,17 @@ class Front:
         self._drain_log()
         return True
 
-    def turn(self, interrupt: int, is_closing: bool, rivals: int) -> list[int]:
+    def turn(self, interrupt: int, idle_s: float, is_closing: bool, rivals: int) -> list[int]:
         """Serve for a short time; return the connections that the front has stopped using.
 
         Args:
-            interrupt: a descriptor that ends its waits for more requests; with -1 it never waits.
+            interrupt: a descriptor that is readable once the caller has work.
+            idle_s: for how long the caller has no other work.
             is_closing: whether to decline new requests.
             rivals: for how many tenants the caller works itself.
         """
         self._shared.is_closing, self._shared.rivals = is_closing, rivals
-        lib.front_turn(self._pointer, interrupt)
+        lib.front_turn(self._pointer, interrupt, int(min(idle_s, 1.0) * 1e6))
         self._drain_log()
         returned = []
         while (socket := lib.front_next_returned(self._pointer)) >= 0:

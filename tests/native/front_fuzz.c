@@ -192,7 +192,7 @@ static void serve(struct front_client *client, int options, struct text unsent)
         if (((options & IS_CANCELLED) && !choose(4)) ||
             ((options & IS_RECALLED) && !choose(4) && front_recall(client) >= FRONT_RETURNED))
             break;
-        front_turn(front, choose(64) ? -1 : run.sockets[1]); /* a response then interrupts the turn */
+        front_turn(front, run.sockets[1], choose(64) ? 0 : 300); /* a response then interrupts the turn */
         take_log();
         int is_returned = front_client_state(client) >= FRONT_RETURNED;
         check(front_next_returned(front) == (is_returned ? run.sockets[0] : -1), "a return is announced");

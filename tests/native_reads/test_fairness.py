@@ -70,10 +70,7 @@ async def test_accounts_that_have_left_do_not_use_up_the_table(tmp_path):
 
 
 async def time_beside_flood(folder, tenants, step_s):
-    """Return the front's CPU time, and all other time, for each step of a request in Python.
-
-    The front measures Python's time by the clock, so on a busy machine its share grows too.
-    """
+    """Return the front's CPU time, and all other time, for each step of a request in Python."""
 
     async def identify(scope):
         return scope["path"]

@@ -17,11 +17,7 @@
 
 enum {
     SLICE_US = 200,      /* how often it looks for other work, its own and Python's */
-    IDLE_TURN_US = 4000, /* a pass of Python's event loop costs as much as several requests */
-    WARY_TURN_US = 600,  /* the limit while Python has requests in progress */
-    IDLE_PASS_US_MAX = 500,
-    SHARE_US_MAX = 10000,
-    PAUSE_US_MAX = 250, /* about what a busy client on the same network needs to send its next request */
+    TURN_US_MAX = 10000, /* Python takes the log and updates the devices' state between turns */
     EVENTS_MAX = 64
 };
 
@@ -37,8 +33,7 @@ struct front {
     struct queue ready[FRONT_TENANTS_MAX], returned;
     TAILQ_HEAD(, queue) tenants; /* the queues in `ready` that are not empty; the first has its turn next */
     size_t ready_count, tenant_count;
-    int64_t turn_ended_us;
-    int64_t undisturbed_us; /* the last turn's length, if Python had no work at its end; otherwise 0 */
+    int64_t turn_ended_cpu_us; /* in CPU time, so that Python's sleep does not count as its work */
 };
 
 struct front_client {
@@ -175,12 +170,12 @@ static int serve_ready(struct front *front)
     return 1;
 }
 
-/* Returns whether the front has work, after a short wait at most, and the caller has none. */
-static int await_work(struct front *front, int interrupt)
+/* Waits for the front's work, unless it has some. Returns 0 if the caller's work or the time limit comes first. */
+static int await_work(struct front *front, int interrupt, int64_t limit_us)
 {
     struct pollfd waits[] = {{front->epoll, POLLIN, 0}, {interrupt, POLLIN, 0}};
-    struct timespec pause = {0, front->ready_count ? 0 : 1000 * PAUSE_US_MAX};
-    return interrupt >= 0 && ppoll(waits, COUNT(waits), &pause, NULL) >= 0 && !waits[1].revents &&
+    struct timespec pause = {0, front->ready_count ? 0 : 1000 * limit_us};
+    return limit_us > 0 && ppoll(waits, COUNT(waits), &pause, NULL) >= 0 && !waits[1].revents &&
            (waits[0].revents || front->ready_count);
 }
 
@@ -195,29 +190,23 @@ static int64_t share_us(const struct front *front, int64_t away_us)
 {
     int64_t ours = (int64_t)front->tenant_count, theirs = front->service.shared->rivals;
     int64_t share = ours < theirs ? away_us * ours / theirs : away_us;
-    return !ours ? 0 : share < SLICE_US ? SLICE_US : share > SHARE_US_MAX ? SHARE_US_MAX : share;
+    return !ours ? 0 : share < SLICE_US ? SLICE_US : share > TURN_US_MAX ? TURN_US_MAX : share;
 }
 
-void front_turn(struct front *front, int interrupt)
+void front_turn(struct front *front, int interrupt, uint32_t idle_us)
 {
-    int64_t started_us = now_us(), away_us = started_us - front->turn_ended_us, elapsed_us;
-    /* Python may have tasks that `interrupt` does not show, so turns grow only while it seems idle. */
-    int64_t offered_us = SLICE_US + (away_us < IDLE_PASS_US_MAX ? 2 * front->undisturbed_us : 0);
-    int64_t limit_us = front->service.shared->rivals ? WARY_TURN_US : IDLE_TURN_US;
-    offered_us = offered_us < limit_us ? offered_us : limit_us;
+    int64_t started_us = now_us(), away_us = thread_cpu_us() - front->turn_ended_cpu_us;
+    int64_t offered_us = idle_us < TURN_US_MAX ? idle_us : TURN_US_MAX;
     for (int may_go_on = 1; may_go_on;) {
         collect_events(front);
         may_go_on = serve_ready(front) && TAILQ_EMPTY(&front->returned.clients);
         store_flush(front->service.store);
-        elapsed_us = now_us() - started_us;
+        int64_t elapsed_us = now_us() - started_us;
         if (may_go_on && elapsed_us >= share_us(front, away_us))
-            may_go_on = elapsed_us < offered_us && await_work(front, interrupt);
+            may_go_on = await_work(front, interrupt, offered_us - elapsed_us);
     }
     request_turn(front);
-    int is_undisturbed = interrupt >= 0 && TAILQ_EMPTY(&front->returned.clients) &&
-                         !poll(&(struct pollfd){interrupt, POLLIN, 0}, 1, 0);
-    front->undisturbed_us = is_undisturbed ? elapsed_us : 0;
-    front->turn_ended_us = now_us();
+    front->turn_ended_cpu_us = thread_cpu_us();
 }
 
 int front_next_returned(struct front *front)

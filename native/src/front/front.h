@@ -126,10 +126,10 @@ void front_free(struct front *front);
 int front_epoll(const struct front *front);
 
 /*
- * Serves for a fraction of a millisecond; for a few if the caller seems idle, or has itself been busy so long.
- * It may wait briefly for more requests, until `interrupt` is readable; with -1 it never waits.
+ * Serves for up to 10 ms. If it has work, it takes about as long as the caller has just been busy. Beyond that,
+ * it serves and waits for requests only while the caller is idle: for `idle_us`, or until `interrupt` is readable.
  */
-void front_turn(struct front *front, int interrupt);
+void front_turn(struct front *front, int interrupt, uint32_t idle_us);
 
 /* Returns the socket of a client that has become Python's again, or -1. Call it after each turn. */
 int front_next_returned(struct front *front);

@@ -8,7 +8,7 @@ from typing import Final, Protocol
 
 import trio
 
-from atoll.event_loop import has_scheduled_tasks, loop_descriptor
+from atoll.event_loop import EventLoop
 from atoll.http import Limits
 from atoll.http.fast_path import Handback, Load, Progress
 from atoll.http.response import Parts
@@ -61,7 +61,7 @@ class NativeFastPath:
 
     async def run(self, limits: Limits, load: Load) -> None:
         """Give the front a turn whenever it has work. On cancel: its connections stand still."""
-        front, interrupt = self._front, loop_descriptor()
+        front, loop = self._front, EventLoop()
         self._load = load
         if limits.header_count_max >= HEADERS_MAX:
             # A head that is within the smallest of these limits is within all of them.
@@ -71,8 +71,8 @@ class NativeFastPath:
             await trio.lowlevel.wait_readable(front.descriptor)
             self._reader.refresh()
             served = front.served
-            descriptor = -1 if has_scheduled_tasks() else interrupt
-            for socket in front.turn(descriptor, load.is_closing(), load.tenant_count()):
+            is_closing, rivals = load.is_closing(), load.tenant_count()
+            for socket in front.turn(loop.descriptor, loop.idle_s(), is_closing, rivals):
                 self._waiting[socket].set()
             if front.served != served:
                 note_activity()

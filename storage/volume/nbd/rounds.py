@@ -18,7 +18,7 @@ from typing import Final
 
 import trio
 
-from atoll.event_loop import loop_descriptor
+from atoll.event_loop import EventLoop
 from atoll.ticking import note_activity
 from atoll.world.write_steps import WRITE_STEPS
 from native.connection import NativeStream
@@ -138,7 +138,7 @@ class Rounds:
 
     async def _run(self) -> None:
         with select.epoll() as interrupt:
-            interrupt.register(loop_descriptor(), select.EPOLLIN)
+            interrupt.register(EventLoop().descriptor, select.EPOLLIN)
             self._interrupt = interrupt
             try:
                 while True:
