@@ -62,18 +62,27 @@ void payload_close(struct store_payload *payload)
 
 /* Fetches */
 
-static int queue_fetch(struct store_payload *payload, uint64_t offset, uint64_t size)
+static int is_disk_busy(const struct store_payload *payload)
 {
-    struct payload_pool *pool = payload->pool;
+    const struct payload_pool *pool = payload->pool;
+    if (pool->fetches < FETCHES_MAX)
+        return 0;
     size_t fetches = 0;
     for (size_t i = 0; i < PAYLOADS_MAX; i++)
         fetches += pool->payloads[i].is_fetching && pool->payloads[i].device == payload->device;
+    return fetches >= FETCHES_MAX;
+}
+
+static int queue_fetch(struct store_payload *payload, uint64_t offset, uint64_t size)
+{
+    struct payload_pool *pool = payload->pool;
     payload->fetch_repeats = offset == payload->fetch_offset ? payload->fetch_repeats + 1 : 1;
-    if (!payload->has_delivered && (fetches >= FETCHES_MAX || payload->fetch_repeats > FETCH_REPEATS_MAX))
+    if (!payload->has_delivered && (is_disk_busy(payload) || payload->fetch_repeats > FETCH_REPEATS_MAX))
         return STORE_COLD;
     payload->fetch_offset = offset;
     payload->fetch_size = size;
     payload->is_fetching = 1;
+    pool->fetches++;
     payload->queued_us = payload->queued_us ? payload->queued_us : now_us();
     payload->next = pool->queued;
     pool->queued = payload;
@@ -94,6 +103,7 @@ void store_fetch(struct store_payload *payload)
 int payload_end_fetch(struct store_payload *payload)
 {
     payload->is_fetching = 0;
+    payload->pool->fetches--;
     payload->fetched_us = now_us();
     payload->failure = payload->fetch_failure;
     if (!payload->is_closed)
@@ -227,7 +237,8 @@ static int run_stage(struct store_payload *payload, struct store_device *device)
 static int prepare(struct store_payload *payload)
 {
     struct store_device *device = cluster_device(payload->pool->cluster, payload->device);
-    int status = STORE_READY;
+    /* Even if its first piece is cached: after that it is never declined, so a hung disk would keep it. */
+    int status = payload->stage == NEW && is_disk_busy(payload) ? STORE_COLD : STORE_READY;
     while (!status && payload->stage != READABLE)
         if (!(status = device ? run_stage(payload, device) : STORE_UNAVAILABLE))
             payload->stage = payload->whole ? READABLE : payload->stage + 1;

@@ -37,6 +37,7 @@ struct store_payload {
 struct payload_pool {
     struct store_cluster *cluster;
     struct store_payload *free, *queued;
+    size_t fetches; /* queued or running */
     struct store_payload payloads[PAYLOADS_MAX];
 };
 

@@ -183,23 +183,38 @@ async def test_downloads_wait_for_a_busy_disk(member, monkeypatch):
             member.native._reader, "fetch", lambda one: is_free.wait(60) and fetch(one)
         )
         piece, waiting = ffi.new("struct store_text *"), []
+        bucket = await member.container()
+        await member.put(bucket, "cached", data_of(200 * KIB))
+        with member.open(bucket, "cached") as cached:
+            await first_piece(cached)
         try:
             for read in reads:
                 evict()
                 if lib.store_next(read.pointer, piece) != Status.READY:
                     waiting.append(read)
                 await trio.sleep(0.002)  # pages that the disk is still reading cannot be evicted
+            if len(waiting) > 32:  # a new download could get stuck too, and keep its payload
+                with member.open(bucket, "cached") as cached, pytest.raises(DeclinedError):
+                    await first_piece(cached)
         finally:
             is_free.set()
+        if not waiting:
+            pytest.skip("this file system does not evict pages")
+        assert len(waiting) > 32
         for read in waiting:
             assert await read.rest() == data[256 * KIB :]
 
 
 async def test_a_download_goes_on_while_memory_is_short(member, monkeypatch):
-    end_fetch = member.native._reader.end_fetch
+    end_fetch, fetches = member.native._reader.end_fetch, []
     async with deleted_while_read(member, 1) as (data, (read,), evict):
         monkeypatch.setattr(
-            member.native._reader, "end_fetch", lambda one: (evict(), end_fetch(one))
+            member.native._reader,
+            "end_fetch",
+            lambda one: (fetches.append(evict()), end_fetch(one)),
         )
         evict()
         assert await read.rest() == data[256 * KIB :]
+        if not fetches:
+            pytest.skip("this file system does not evict pages")
+        assert len(fetches) >= 3
