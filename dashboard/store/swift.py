@@ -134,6 +134,15 @@ class Account:
 
     async def delete_bucket(self, bucket: str) -> None:
         """Delete a bucket with all objects and all their versions."""
+        try:  # first, so that a bucket that may not be deleted is not emptied either
+            await self._delete_empty_bucket(bucket)
+        except HttpError as error:
+            if error.status != 409:
+                raise
+            await self._empty_bucket(bucket)
+            await self._delete_empty_bucket(bucket)
+
+    async def _empty_bucket(self, bucket: str) -> None:
         if "x-versions-enabled" in await self.about(bucket):
             before = None
             while (entries := await self.entries(bucket, versions="1")) and entries != before:
@@ -141,7 +150,6 @@ class Account:
                     await self.delete_version(bucket, one["name"], one["version_id"])
         else:
             await self.delete_folder(bucket, "")
-        await self._delete_empty_bucket(bucket)
 
     async def _delete_empty_bucket(self, bucket: str) -> None:
         await self.request("DELETE", bucket)

@@ -56,8 +56,6 @@ async def _create(context: PageContext) -> Response:
 async def _delete(context: PageContext) -> View | str:
     buckets = [unquote(one) for one in context.form.getlist("bucket")]
     for name in buckets:
-        if not await context.rights(name, "DeleteBucket"):  # or it would only be emptied
-            raise HttpError(403, f"Your permissions do not allow deleting the bucket {name}.")
         await refuse_locked(context, name, [], [""])
     if buckets and not context.text("sure"):
         text = "All its objects and their versions are deleted too. This can't be undone."

@@ -11,6 +11,7 @@ from typing import Final
 from starlette.responses import Response
 
 from atoll.web import HttpError
+from dashboard.confirmations import confirm
 from dashboard.page_context import PageContext, Resource, View, optional
 from dashboard.pages.objects.folders import BUCKET, crumbs
 from dashboard.pages.objects.links import create_link
@@ -98,11 +99,24 @@ def as_text(data: bytes) -> str:
     return "" if min(text, default="") < "\a" else text
 
 
-async def _restore(context: PageContext) -> str:
+async def _restore(context: PageContext) -> View | str:
     if not (version := context.text("version")):  # the same request without one empties the object
         raise HttpError(400, "Choose the version to restore.")
+    if not context.text("sure") and await _would_lose_current(context):
+        text = "Versioning is suspended, so the current version is replaced for good."
+        return confirm(["this version"], "version", text, "Restore")
     await restore_version(context, _named(context)[1], version)
     return "Version restored"
+
+
+async def _would_lose_current(context: PageContext) -> bool:
+    """Return whether a write would remove the current version, instead of keeping it."""
+    if context.session.is_limited:  # cannot restore unless versioning is enabled
+        return False
+    current = (await _versions(context))[0]
+    if current["is_deletion"] or current["version_id"] != "null":
+        return False
+    return (await context.objects.about(context.bucket.name)).get("x-versions-enabled") != "True"
 
 
 async def _rename(context: PageContext) -> Response:
