@@ -1,10 +1,13 @@
 """The console of a cloud that runs only the store."""
 
+import json
 import re
 
 import pytest
 
+from atoll.aws.xml import document, parse
 from dashboard.events import describe
+from dashboard.pages.objects.notifications import describe_notification
 from tests.dashboard.dashboard_cloud import ALL_BUT_THE_STORE, dashboard_cloud
 from tests.dashboard.test_guards import MARKUP, check
 from tests.dashboard.test_object_pages import status_of
@@ -66,6 +69,44 @@ async def test_one_switch_keeps_deleted_objects_and_they_are_restored(small):
         download = await bucket.browser.get(f"objects/photos/download?name={content[4:]}")
         assert download.html == content
     (await settings.press("Stop keeping")).says("gone for good")
+
+
+async def test_a_restore_asks_before_it_replaces_a_version_for_good(small):
+    bucket = await (await small.signed_in()).submit("objects", do="create", name="photos")
+    settings = await (await bucket.follow("Settings")).press("Keep deleted objects")
+    await bucket.upload({"a": b"old words"})
+    await settings.press("Stop keeping")
+    page = await (await bucket.upload({"a": b"new words"})).follow("a")
+    question = (await page.press("Restore version 1")).says("replaced for good")
+    (await page.browser.get(page.url)).says("new words")
+    (await question.press("Restore this version")).says("old words")
+
+
+async def test_a_bucket_that_may_not_be_deleted_is_not_emptied(small):
+    browser = await small.signed_in()
+    bucket = await browser.submit("objects", do="create", name="photos")
+    await bucket.upload({"a.txt": b"words"})
+    denial = {"Effect": "Deny", "Principal": "*", "Action": "s3:DeleteBucket"}
+    statement = {**denial, "Resource": "arn:aws:s3:::photos"}
+    policy = json.dumps({"Version": "2012-10-17", "Statement": [statement]})
+    (await browser.submit("objects/photos/settings", do="policy", policy=policy)).says("saved")
+    assert (await browser.submit("objects", do="delete", bucket="photos", sure="yes")).status == 422
+    (await browser.get(bucket.url)).says("a.txt")
+
+
+async def test_webhooks_from_minios_variables_are_offered(tmp_path):
+    hooks = {"primary": {"endpoint": "http://127.0.0.1:9/never-contacted"}}
+    settings = {"s3.minio_webhook_targets": hooks}
+    async with dashboard_cloud(tmp_path, settings, ALL_BUT_THE_STORE) as cloud:
+        bucket = await (await cloud.signed_in()).submit("objects", do="create", name="photos")
+        page = await (await bucket.follow("Settings")).press("Add notification", target=HOOK)
+        page.says(f"Uploads are sent to {HOOK}")
+
+
+def test_a_rule_does_not_promise_events_for_reads():
+    events = [("Event", f"s3:Object{kind}:*") for kind in ("Created", "Removed", "Accessed")]
+    rule = parse(document("QueueConfiguration", events), "QueueConfiguration")
+    assert describe_notification(rule)["events"] == "Uploads and deletions"
 
 
 async def test_notifications_are_added_and_removed(tmp_path, monkeypatch):

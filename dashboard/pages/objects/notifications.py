@@ -9,6 +9,7 @@ from urllib.parse import quote_plus, unquote_plus
 from atoll.aws.xml import Content, Element, content_of
 from atoll.web import HttpError
 from dashboard.page_context import Act, PageContext
+from storage.s3.settings import S3Settings
 
 EVENTS: Final = {
     "s3:ObjectCreated:*": "Uploads",
@@ -18,16 +19,26 @@ EVENTS: Final = {
     "s3:ObjectTagging:*": "Changes of tags",
 }
 """The choices of the form: event types, separated by spaces → label."""
+_READS: Final = "s3:ObjectAccessed:"
+"""`mc event add` stores these events by default, but they never occur."""
+
+
+def event_targets(settings: S3Settings) -> list[str]:
+    """Return the ARNs of the operator's targets."""
+    webhooks = (f"arn:minio:sqs::{name}:webhook" for name in settings.minio_webhook_targets)
+    return [*settings.notification_targets, *webhooks]
 
 
 def describe_notification(rule: Element) -> dict[str, str]:
     """Return a rule's `id`, `target`, `events`, and its `prefix` and `suffix` if it has them."""
     events = sorted(one.text for one in rule.all("Event"))
+    events = [one for one in events if not one.startswith(_READS)]
     filters = (one for filter_ in rule.all("Filter") for key in filter_ for one in key)
     return {
         "id": rule.value("Id") or "",
         "target": rule.value("Queue") or rule.value("Topic") or rule.value("CloudFunction") or "",
-        "events": EVENTS.get(" ".join(events)) or f"The events {', '.join(events)}",
+        "events": EVENTS.get(" ".join(events))
+        or (f"The events {', '.join(events)}" if events else "No events"),
         **{
             (one.value("Name") or "").lower(): unquote_plus(one.value("Value") or "")
             for one in filters
