@@ -18,8 +18,8 @@ from dashboard.session import Session
 from dashboard.store.iam import Iam
 from identity.facade import key_logins
 
-_PAGES: Final = ("/", "/search", "/sign-out", "/own-keys", "/objects")
-"""With those below `/objects`, the routes that IAM users have. All others are refused."""
+_PAGES: Final = ("/", "/search", "/own-keys", "/objects")
+"""With signing out and those below `/objects`, the only routes that IAM users have."""
 
 
 async def start(
@@ -58,6 +58,8 @@ async def admit(dashboard: Dashboard, request: Request, session: Session, route:
         HttpError: the session has ended, or IAM users do not have this route.
     """
     if session.key_login is None or dashboard.identity is None:
+        return session
+    if route == "/sign-out":  # must work even if the store cannot confirm the key
         return session
     try:
         credentials = await key_logins.credentials_of(

@@ -6,6 +6,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import replace
 from http import HTTPStatus
+from math import ceil
 from typing import Any, Final
 
 from starlette.datastructures import QueryParams
@@ -144,7 +145,8 @@ async def _log_in(
             if session := await iam_sessions.start(dashboard, request, *key):
                 return session
         except TooManyError as error:
-            raise HttpError(HTTPStatus.TOO_MANY_REQUESTS, str(error)) from error
+            wait = {"retry-after": str(ceil(error.retry_after_s))}
+            raise HttpError(HTTPStatus.TOO_MANY_REQUESTS, str(error), wait) from error
     auth = {"identity": {"methods": [method], method: {"user": {**user, **secret}}}}
     return await authenticate(dashboard, request, auth, receipt)
 

@@ -74,7 +74,9 @@ class S3Account(Account):
         return sorted(entries, key=lambda entry: entry.get("subdir") or entry["name"])
 
     async def _buckets(self, marker: str, limit: str) -> list[Mapping[str, Any]]:
-        target = "/?" + canonical_query({"continuation-token": marker, "max-buckets": limit})
+        # Even an empty token would turn the denial of a user without buckets into an empty list.
+        after = {"continuation-token": marker} if marker else {}
+        target = "/?" + canonical_query({**after, "max-buckets": limit})
         answer = await self._store.request_as(self._session, "s3", "GET", target, {})
         buckets = map(leaves, read_xml(answer, "ListAllMyBucketsResult").find("Buckets") or ())
         return [{"name": one["Name"], "created": one["CreationDate"]} for one in buckets]

@@ -39,6 +39,7 @@ class KeyLogin(NamedTuple):
     id: str
     access_key: str
     fingerprint: str
+    issued_s: int
     expires_s: int
 
 
@@ -75,8 +76,9 @@ async def log_in(
     if identity.key_usage is not None:  # the requests of sessions do not count as uses
         identity.key_usage.record(user.key.identity.account, access_key, "signin")
     id_ = identity.world.random.randbytes(_ID_BYTES).hex()
-    expires_s = int(identity.now_s()) + identity.settings.token_lifetime_s
-    return KeyLogin(id_, access_key, _fingerprint(id_, user), expires_s), user
+    now_s = int(identity.now_s())
+    expires_s = now_s + identity.settings.token_lifetime_s
+    return KeyLogin(id_, access_key, _fingerprint(id_, user), now_s, expires_s), user
 
 
 async def credentials_of(
@@ -101,7 +103,7 @@ async def credentials_of(
     context = {"aws:sourceip": (address,) if address else ()}
     if not is_encrypted:
         context["aws:securetransport"] = ("false",)
-    session = (await identity.iam()).session_of(user.key, login.expires_s, context)
+    session = (await identity.iam()).session_of(user.key, login.issued_s, login.expires_s, context)
     return LoginCredentials(session, Credentials(login.access_key, user.key.secret))
 
 

@@ -163,13 +163,14 @@ class Iam:
         return IamUser(key.identity.account.removeprefix(ACCOUNT_PREFIX), name, key)
 
     def session_of(
-        self, key: AccessKey, expires_s: int, context: Mapping[str, Sequence[str]]
+        self, key: AccessKey, issued_s: int, expires_s: int, context: Mapping[str, Sequence[str]]
     ) -> Credentials:
         """Return a session that has a key's rights, and ends with the key or its secret.
 
         Sessions are reused, because every worker caches each one that it sees.
 
         Args:
+            issued_s: its aws:TokenIssueTime, by which a policy can revoke it.
             context: condition keys for the session's requests.
 
         Raises:
@@ -178,14 +179,14 @@ class Iam:
         tokens = self._principals.tokens.current
         signer = key.access_key, tokens.fingerprint(key.secret)
         session = session_of_key(key)._replace(
-            expires_s=expires_s, context={**context, SIGNER: signer}
+            issued_s=issued_s, expires_s=expires_s, context={**context, SIGNER: signer}
         )
         grant = _grant(session)
         if grant not in self._sessions:
             if len(self._sessions) >= SESSIONS_KNOWN_MAX:
                 self._sessions.clear()
             try:
-                issued = tokens.issue(session._replace(issued_s=int(wall_s(self._clock))))
+                issued = tokens.issue(session)
             except TokenTooLongError as error:
                 message = f"The policy of the key {key.access_key} is too long for a session."
                 raise ForbiddenError(f"{message} Use a key without its own policy.") from error

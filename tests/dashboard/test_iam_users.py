@@ -4,18 +4,23 @@ import json
 import re
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from io import BytesIO
 from pathlib import Path
+from random import Random
 from urllib.parse import quote
 from zipfile import ZipFile
 
 import pytest
 
+from atoll.failures import UnavailableError
 from dashboard.declaration import ROUTES
 from dashboard.session import Session
 from dashboard.store.iam import Iam
 from dashboard.store.s3 import checksum_of
 from storage.importer.identities import DENY_ALL
+from storage.s3.iam.principals import key_sealer
+from storage.s3.iam.store import DirectoryStore, KeyLimits
 from tests.dashboard.dashboard_cloud import ALL_BUT_THE_STORE, DashboardCloud, dashboard_cloud
 from tests.dashboard.test_guards import MARKUP, check
 from tests.dashboard.test_object_pages import post, status_of, store
@@ -50,6 +55,17 @@ class Store:
         document = json.dumps({"Version": "2012-10-17", "Statement": statements})
         await self.manage("PutUserPolicy", PolicyName="work", PolicyDocument=document)
 
+    async def set_secret(self, secret):
+        """Change the key's secret, as a second `mc admin user add` does."""
+        identity, key_id = self.cloud.identity, self.key["AccessKeyId"]
+        sealed = key_sealer(identity.secret, Random(0)).seal(secret.encode(), key_id.encode())
+
+        def change(directory):
+            user = directory.users["alice"]
+            directory.users["alice"] = user._replace(keys=(user.keys[0]._replace(sealed=sealed),))
+
+        await DirectoryStore(identity.engine).change("AUTH_demo", change)
+
     async def sign_in(self, *statements, secret=None) -> Page:
         if statements:
             await self.set_policy(*statements)
@@ -62,8 +78,9 @@ class Store:
 
 
 @pytest.fixture
-async def atoll(tmp_path: Path) -> AsyncIterator[Store]:
-    async with dashboard_cloud(tmp_path, without=ALL_BUT_THE_STORE) as cloud:
+async def atoll(tmp_path: Path, request) -> AsyncIterator[Store]:
+    settings = getattr(request, "param", None)
+    async with dashboard_cloud(tmp_path, settings, ALL_BUT_THE_STORE) as cloud:
         root = await cloud.signed_in()
         for name in ("photos", "payroll"):
             page = await root.submit("objects", do="create", name=name)
@@ -136,12 +153,69 @@ async def test_a_session_ends(atoll, end):
         assert (await browser.get("objects/photos")).title == SIGN_IN
 
 
+async def test_a_changed_secret_ends_a_session(atoll):
+    browser = (await atoll.open("objects/photos", allow(WRITE))).says("a.txt").browser
+    await atoll.set_secret("another secret")
+    assert (await browser.get("objects/photos")).title == SIGN_IN
+    (await atoll.sign_in()).says("Incorrect user name")
+    assert (await atoll.sign_in(secret="another secret")).title == "Overview"
+    await atoll.set_secret(atoll.key["SecretAccessKey"])
+    assert (await browser.get("objects/photos")).title == SIGN_IN
+
+
+async def test_a_session_that_a_policy_revoked_stays_so_after_a_restart(atoll):
+    identity, download = atoll.cloud.identity, "objects/photos/download?name=a.txt"
+    browser = (await atoll.sign_in(allow(WRITE))).browser
+    revoked = datetime.fromtimestamp(identity.identity.now_s() + 30, UTC)
+    older = {"DateLessThan": {"aws:TokenIssueTime": f"{revoked:%Y-%m-%dT%H:%M:%SZ}"}}
+    identity.clock.ahead_s = 60
+    await atoll.set_policy(allow(WRITE), allow(WRITE, Effect="Deny", Condition=older))
+    assert (await browser.get(download)).status == 403
+    (await identity.identity.iam())._sessions.clear()  # as in a new process
+    assert (await browser.get(download)).status == 403
+    assert (await atoll.open(download)).status == 200
+
+
+async def test_signing_out_does_not_look_up_the_key(atoll, monkeypatch):
+    async def fail(*_):
+        raise UnavailableError("The store does not respond.")
+
+    browser = (await atoll.sign_in(allow(WRITE))).browser
+    copy = dict(browser.cookies)
+    with monkeypatch.context() as patch:
+        patch.setattr("storage.services.iam.Iam.find_user", fail)
+        assert (await browser.submit("sign-out")).title == SIGN_IN
+    browser.cookies = copy
+    assert (await browser.get("objects/photos")).title == SIGN_IN
+
+
+@pytest.mark.parametrize("atoll", [{"identity.guesses_per_minute_max": 2}], indirect=True)
 async def test_guesses_of_a_secret_are_throttled(atoll):
-    identity = atoll.cloud.identity.app.state
-    (await atoll.sign_in(secret="")).says("Incorrect user name")
-    for _ in range(1000):
-        identity.note_guess(f"access key {atoll.key['AccessKeyId']}", "127.0.0.1")
-    (await atoll.sign_in()).says("Too many failed attempts")
+    for guess in ("", "wrong"):
+        (await atoll.sign_in(secret=guess)).says("Incorrect user name")
+    (wait_s,) = re.findall(r"Wait (\d+) seconds", (await atoll.sign_in()).text)
+    assert int(wait_s) <= 30
+
+
+@pytest.mark.parametrize("atoll", [{"s3.minio_compatibility": True}], indirect=True)
+async def test_a_narrow_key_does_not_get_the_rights_of_its_user(atoll):
+    browser = (await atoll.sign_in(allow("*", "*"))).browser
+    policy = json.dumps({"Version": "2012-10-17", "Statement": [allow("GetObject")]})
+    await DirectoryStore(atoll.cloud.identity.engine).add_key(
+        atoll.key["AccessKeyId"], "AUTH_demo", KeyLimits(policy), overwrite=True
+    )
+    overview = await atoll.sign_in(allow(WRITE, "*"))
+    for one in (browser, overview.browser):
+        assert (await one.get("objects/photos/download?name=a.txt")).status == 200
+        assert (await one.get("objects/payroll/download?name=a.txt")).status == 403
+        await one.submit("own-keys", do="create")
+    assert len((await atoll.manage("ListAccessKeys"))["AccessKeyMetadata"]) == 1
+
+
+@pytest.mark.parametrize("atoll", [{"s3.minio_compatibility": True}], indirect=True)
+async def test_a_user_who_may_list_no_bucket_can_enter_its_name(atoll):
+    overview = await atoll.sign_in(allow("PutObject"))
+    (await overview.press("Open bucket", name="photos")).says("Upload files")
 
 
 async def test_conditions_test_the_browser_and_not_the_console(atoll):

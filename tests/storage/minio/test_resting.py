@@ -4,12 +4,13 @@ import subprocess
 from pathlib import Path
 from random import Random
 
+import boto3
 import pytest
 import requests
 from starlette.responses import PlainTextResponse
 
 from atoll.ticking import activity_count, share_ticks
-from benchmarks.resting import PERCENT_MAX, Store
+from benchmarks.resting import PASSWORD, PERCENT_MAX, USER, Store
 from storage.minio import resting
 from storage.minio.resting import resting_settings
 from storage.processes.front import Front
@@ -69,3 +70,30 @@ def test_a_store_rests_and_wakes(tmp_path):
     assert usage.changed == []
     assert usage.percent <= PERCENT_MAX
     assert usage.memory_mb <= MEMORY_MB_MAX
+
+
+@pytest.mark.long
+def test_sessions_and_sign_outs_of_iam_users_outlast_the_console(tmp_path):
+    store = Store(tmp_path)
+    console = f"http://127.0.0.1:{store.port + 1}/dashboard/"
+
+    def send(method, path, cookies=None, **form):
+        headers = {"sec-fetch-site": "same-origin"}
+        options = {"cookies": cookies, "headers": headers, "allow_redirects": False}
+        return requests.request(method, console + path, data=form, timeout=60, **options)
+
+    with store.running():
+        keys = {"aws_access_key_id": USER, "aws_secret_access_key": PASSWORD}
+        url = f"http://127.0.0.1:{store.port}"
+        iam = boto3.client("iam", "us-east-1", endpoint_url=url, **keys)
+        iam.create_user(UserName="alice")
+        key = iam.create_access_key(UserName="alice")["AccessKey"]
+        iam.close()
+        form = {"user": key["AccessKeyId"], "password": key["SecretAccessKey"]}
+        kept, ended = (send("POST", "sign-in", **form).cookies.get_dict() for _ in range(2))
+        assert send("GET", "own-keys", ended).status_code == 200
+        send("POST", "sign-out", ended)
+    with store.running():
+        wait_for(lambda: "control" in store.asleep(), 120)
+        assert "sign-in" in send("GET", "own-keys", ended).headers["location"]
+        assert key["AccessKeyId"] in send("GET", "own-keys", kept).text
