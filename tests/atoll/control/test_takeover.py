@@ -76,7 +76,7 @@ class Standby:
             raise self.refusal
         idle = SimpleNamespace(status=dict)
         chassis = SimpleNamespace(epoch=1, bus=None, duties=idle, commit_log=idle)
-        yield Running(chassis, [door("public"), door("admin")], context.metrics)
+        yield Running(chassis, [door("public"), door("admin")], context.metrics, {})
 
     @asynccontextmanager
     async def running(self):
