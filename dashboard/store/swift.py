@@ -119,6 +119,11 @@ class Account:
         """Delete a version of an object for good."""
         await self.request("DELETE", bucket, name, query={"version-id": version})
 
+    async def is_symlink(self, bucket: str, name: str, version: str) -> bool:
+        """Return whether a version of an object is a symlink."""
+        query = {"version-id": version, "symlink": "get"}
+        return "x-symlink-target" in (await self.request("HEAD", bucket, name, query=query)).headers
+
     async def restore_version(self, bucket: str, name: str, version: str) -> None:
         """Make an older version of an object the current one."""
         query = {"version-id": version}

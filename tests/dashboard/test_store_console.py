@@ -8,6 +8,7 @@ import pytest
 from atoll.aws.xml import document, parse
 from dashboard.events import describe
 from dashboard.pages.objects.notifications import describe_notification
+from dashboard.store.swift import Account
 from tests.dashboard.dashboard_cloud import ALL_BUT_THE_STORE, dashboard_cloud
 from tests.dashboard.test_guards import MARKUP, check
 from tests.dashboard.test_object_pages import status_of
@@ -128,3 +129,24 @@ async def test_notifications_are_added_and_removed(tmp_path, monkeypatch):
         page = (await page.press("Remove notification 1")).says("Uploads are sent", MARKUP)
         assert not tested, "an unreachable target would prevent the removal"
         (await page.press("Remove notification 1")).says("No events are sent")
+
+
+async def test_a_restored_symlink_still_follows_its_target(small, monkeypatch):
+    bucket = await (await small.signed_in()).submit("objects", do="create", name="photos")
+    await (await bucket.follow("Settings")).press("Keep deleted objects")
+    bucket = await bucket.upload({"target": b"old words"})
+    about = Account.about
+
+    async def add_link(account, *names, **options):
+        monkeypatch.undo()
+        await account.request(
+            "PUT", "photos", "link", headers={"x-symlink-target": "photos/target"}
+        )
+        return await about(account, *names, **options)
+
+    monkeypatch.setattr(Account, "about", add_link)  # the console cannot create one
+    await bucket.follow("target")
+    page = await (await bucket.upload({"link": b"no link"})).follow("link")
+    (await page.press("Restore version 1")).says("old words")
+    await bucket.upload({"target": b"new words"})
+    (await page.browser.get(page.url)).says("new words")
