@@ -62,7 +62,7 @@ async def test_a_server_from_the_form_to_its_end(cloud: DashboardCloud) -> None:
         "Debian 13 Stopped"
     )
     (await (await page.follow("www")).follow("Events")).says("Stop", "Resize", "Create")
-    await (await get("")).becomes("Stop server www")
+    await (await get("")).becomes("Stop server: www")
     (await (await get("usage")).becomes("Server 0.")).says("Bill so far", "0.01 EUR")
     (row, *_) = csv.DictReader((await get("usage.csv")).html.splitlines())
     assert (row["kind"], row["unit"]) == ("Server", "hours")
