@@ -121,7 +121,7 @@ class Account:
 
     async def is_symlink(self, bucket: str, name: str, version: str) -> bool:
         """Return whether a version of an object is a symlink."""
-        query = {"version-id": version, "symlink": "get"}
+        query = {"version-id": version, "symlink": "get", "multipart-manifest": "get"}
         return "x-symlink-target" in (await self.request("HEAD", bucket, name, query=query)).headers
 
     async def restore_version(self, bucket: str, name: str, version: str) -> None:
@@ -129,6 +129,7 @@ class Account:
         query = {"version-id": version}
         if version == "null":  # written before versioning was enabled; PUT cannot restore it
             onto_itself = {"destination": quote(f"{bucket}/{name}")}
+            query["symlink"] = "get"  # or it would copy the target's data
             await self.request("COPY", bucket, name, query=query, headers=onto_itself)
         else:
             await self.request("PUT", bucket, name, query=query)

@@ -131,9 +131,12 @@ async def test_notifications_are_added_and_removed(tmp_path, monkeypatch):
         (await page.press("Remove notification 1")).says("No events are sent")
 
 
-async def test_a_restored_symlink_still_follows_its_target(small, monkeypatch):
+@pytest.mark.parametrize("is_null", [False, True])
+async def test_a_restored_symlink_still_follows_its_target(small, monkeypatch, is_null):
     bucket = await (await small.signed_in()).submit("objects", do="create", name="photos")
-    await (await bucket.follow("Settings")).press("Keep deleted objects")
+    settings = await bucket.follow("Settings")
+    if not is_null:
+        await settings.press("Keep deleted objects")
     bucket = await bucket.upload({"target": b"old words"})
     about = Account.about
 
@@ -146,6 +149,8 @@ async def test_a_restored_symlink_still_follows_its_target(small, monkeypatch):
 
     monkeypatch.setattr(Account, "about", add_link)  # the console cannot create one
     await bucket.follow("target")
+    if is_null:
+        await settings.press("Keep deleted objects")
     page = await (await bucket.upload({"link": b"no link"})).follow("link")
     (await page.press("Restore version 1")).says("old words")
     await bucket.upload({"target": b"new words"})
