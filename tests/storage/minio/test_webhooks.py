@@ -78,7 +78,7 @@ async def test_events_reach_the_webhooks_as_from_minio(root, settings):
     )
     await root.call("PutObject", Bucket="photos", Key="a/b c", Body=b"data")
     hook = await deliver(root, settings)
-    assert hook.told == [("s3:ObjectCreated:Put", "a%2Fb+c")] * 2
+    assert hook.kinds_and_keys == [("s3:ObjectCreated:Put", "a%2Fb+c")] * 2
     assert {(one["EventName"], one["Key"]) for one in hook.messages} == {
         ("s3:ObjectCreated:Put", "photos/a/b c")
     }
@@ -105,8 +105,8 @@ async def test_a_message_has_the_metadata_of_its_own_upload(root, settings, is_v
         (f"image/{kind}", {"content-type": f"image/{kind}", "X-Amz-Meta-Job-Id": kind})
         for kind in ("png", "gif")
     )
-    told = [(one.get("contentType"), one.get("userMetadata")) for one in objects]
-    assert told == [png if is_versioned else (None, None), gif]
+    metadata = [(one.get("contentType"), one.get("userMetadata")) for one in objects]
+    assert metadata == [png if is_versioned else (None, None), gif]
 
 
 async def test_a_rule_for_reads_is_refused_or_warned_of(root, monkeypatch):

@@ -43,7 +43,7 @@ class Hook:
     refusals: dict[str, int] = field(default_factory=dict)
 
     @property
-    def told(self) -> list[tuple[str, str]]:
+    def kinds_and_keys(self) -> list[tuple[str, str]]:
         """Kinds and keys in order."""
         records = [record for message in self.messages for record in message["Records"]]
         return [(one["eventName"], one["s3"]["object"]["key"]) for one in records]

@@ -105,7 +105,7 @@ async def test_every_kind_has_its_name(
     await tester.call("CompleteMultipartUpload", **where, MultipartUpload=parts)
     async with keeper(s3):
         await trio.sleep(1)
-    assert hook.told == [
+    assert hook.kinds_and_keys == [
         ("ObjectCreated:Put", "a"),
         ("ObjectCreated:Copy", "b"),
         ("ObjectTagging:Put", "a"),
@@ -132,7 +132,7 @@ async def test_retention_is_told(
     await tester.call("PutObjectRetention", Bucket="photos", Key="a", Retention=until)
     async with keeper(s3):
         await trio.sleep(1)
-    assert hook.told == [("ObjectRetention:Put", "a")]
+    assert hook.kinds_and_keys == [("ObjectRetention:Put", "a")]
 
 
 async def test_other_doors_are_heard_too(
@@ -146,7 +146,7 @@ async def test_other_doors_are_heard_too(
     await store.put_object(container, "swift", attributes, BytesBody(b"1"), size_bytes=1)
     async with keeper(s3):
         await trio.sleep(1)
-    assert hook.told == [("ObjectCreated:Put", "swift")]
+    assert hook.kinds_and_keys == [("ObjectCreated:Put", "swift")]
 
 
 async def test_rules_choose_by_prefix_suffix_and_kind(
@@ -158,7 +158,7 @@ async def test_rules_choose_by_prefix_suffix_and_kind(
     await tester.call("CopyObject", Bucket="photos", Key="in/b.jpg", CopySource="photos/in/a.jpg")
     async with keeper(s3):
         await trio.sleep(1)
-    assert hook.told == [("ObjectCreated:Put", "in/a.jpg")]
+    assert hook.kinds_and_keys == [("ObjectCreated:Put", "in/a.jpg")]
     assert left_events(s3) == 0
 
 
@@ -172,7 +172,7 @@ async def test_what_was_refused_is_sent_again(
     counts = Counter[str]()
     async with keeper(s3, counts):
         await trio.sleep(10)
-    assert hook.told == [("ObjectCreated:Put", "a"), ("ObjectCreated:Put", "b")]
+    assert hook.kinds_and_keys == [("ObjectCreated:Put", "a"), ("ObjectCreated:Put", "b")]
     assert counts == {"events_retried": 2, "events_delivered": 2}
     assert left_events(s3) == 0
 
@@ -188,10 +188,10 @@ async def test_who_refuses_one_event_gets_the_others(
         await tester.call("PutObject", Bucket="photos", Key=key, Body=b"")
     async with keeper(s3):
         await trio.sleep(60)
-        assert [key for _, key in hook.told] == ["b", "c"]
+        assert [key for _, key in hook.kinds_and_keys] == ["b", "c"]
         hook.refusals.clear()
         await trio.sleep(120)
-    assert [key for _, key in hook.told] == ["b", "c", "a", "a"]
+    assert [key for _, key in hook.kinds_and_keys] == ["b", "c", "a", "a"]
     sequencers = [one["Records"][0]["s3"]["object"]["sequencer"] for one in hook.messages[2:]]
     assert sequencers == sorted(set(sequencers))
     assert left_events(s3) == 0
@@ -208,7 +208,7 @@ async def test_events_keep_their_order_while_nobody_is_there(
         late = Hook()
         nursery.start_soon(late.serve, s3.memory.world, "hook:8080")
         await trio.sleep(100)
-    assert [key for _, key in late.told] == list("abcde")
+    assert [key for _, key in late.kinds_and_keys] == list("abcde")
 
 
 async def test_a_keeper_that_dies_leaves_what_it_did_not_tell(
@@ -222,7 +222,7 @@ async def test_a_keeper_that_dies_leaves_what_it_did_not_tell(
     assert left_events(s3) == 1
     async with keeper(s3):
         await trio.sleep(10)
-    assert hook.told == [("ObjectCreated:Put", "a")]
+    assert hook.kinds_and_keys == [("ObjectCreated:Put", "a")]
     assert left_events(s3) == 0
 
 
@@ -237,7 +237,7 @@ async def test_a_damaged_event_stops_no_other(
     counts = Counter[str]()
     async with keeper(s3, counts):
         await trio.sleep(5)
-    assert hook.told == [("ObjectCreated:Put", "a"), ("ObjectCreated:Put", "c")]
+    assert hook.kinds_and_keys == [("ObjectCreated:Put", "a"), ("ObjectCreated:Put", "c")]
     assert counts == {"events_delivered": 2, "events_damaged": 1}
     assert left_events(s3) == 1
 
@@ -255,7 +255,7 @@ async def test_a_document_that_is_no_configuration_is_none(
     await tester.call("PutObject", Bucket="others", Key="b", Body=b"")
     async with keeper(s3):
         await trio.sleep(1)
-    assert hook.told == [("ObjectCreated:Put", "b")]
+    assert hook.kinds_and_keys == [("ObjectCreated:Put", "b")]
     assert left_events(s3) == 0
 
 
@@ -268,7 +268,7 @@ async def test_a_dead_target_keeps_no_other_waiting(
     await tester.call("PutObject", Bucket="photos", Key="b", Body=b"")
     async with keeper(s3):
         await trio.sleep(2)
-        assert hook.told == [("ObjectCreated:Put", "a"), ("ObjectCreated:Put", "b")]
+        assert hook.kinds_and_keys == [("ObjectCreated:Put", "a"), ("ObjectCreated:Put", "b")]
     assert left_events(s3) == 1
 
 
@@ -299,7 +299,7 @@ async def test_replicas_tell_an_event_once(
         assert left_events(s3) == 3
         async with keeper(s3):
             await trio.sleep(1)
-        assert hook.told == [("ObjectCreated:Put", "a")]
+        assert hook.kinds_and_keys == [("ObjectCreated:Put", "a")]
         assert set(hook.messages[0]["Records"][0]["atoll"]["numbers"]) <= {"0", "1", "2"}
         assert left_events(s3) == 0
 
@@ -353,7 +353,7 @@ async def test_a_transition_is_reported(
     await store.transitions.move(bucket, await store.object(bucket, "a"), "GLACIER", bucket.policy)
     async with keeper(s3):
         await trio.sleep(1)
-    assert hook.told == [("LifecycleTransition", "a")]
+    assert hook.kinds_and_keys == [("LifecycleTransition", "a")]
 
 
 async def test_a_jump_of_the_clock_drops_no_event(s3, tester, autojump_clock):
