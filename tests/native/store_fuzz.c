@@ -4,14 +4,17 @@
  * An input has `struct options`, then the values that the index returns, one after the other, and then
  * what another node sends. All checksums are 0 here, so that damaged values reach the decoders.
  * Besides the sanitizers, it checks that a read delivers exactly its range, that a server's output
- * consists of whole responses, and that nothing stays open. test_store_fuzzer.py provides the files.
+ * consists of whole responses, and that nothing stays open. A download that fails within its body is
+ * continued, as Python does. test_store_fuzzer.py provides the files.
  */
 #define _GNU_SOURCE
 #include <errno.h>
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/eventfd.h>
 #include <sys/socket.h>
+#include <sys/timerfd.h>
 #include <sys/uio.h>
 #include <unistd.h>
 
@@ -24,25 +27,34 @@
 enum { SERVE, READ_LOCAL, READ_MIXED, READ_REMOTE, MODE_COUNT };
 enum { DEVICES = 4, VALUES_MAX = 64, SUPPLIED_BYTES_MAX = 4096, DELIVERED_BYTES_MAX = 4 << 20 };
 
+/* What happens between two calls for a body. Without an event, a waiting read gets its answer. */
+enum { NO_EVENT, TIMEOUT, ANSWER, DISCONNECT, RING_CHANGE, INDEX_REVOKED, TRIM, CANCEL, EVENT_COUNT };
+
 struct options {
     uint8_t mode, version, misses, step;
     uint8_t start, stop; /* in 255ths of the object */
     uint16_t index_size;
+    uint8_t events[14];
 };
 
 static struct options options;
 static struct store_text index_input, network_input;
 static void *values[VALUES_MAX];
-static size_t value_count;
+static size_t value_count, event_count, response_count;
+
+/* These cover all runs, and are printed at the end. */
 static uint64_t outcomes[MODE_COUNT][STORE_STATUS_COUNT];
+static uint64_t continued[MODE_COUNT][STORE_STATUS_COUNT]; /* what store_continue has returned */
+static uint64_t digest; /* of each piece's size and first byte, which tells the blocks apart */
 
 static struct store_device devices[DEVICES];
 static struct store_ring ring;
-static struct store_cluster cluster = {.devices = devices, .device_count = DEVICES, .rings = &ring, .ring_count = 1, .floor = 1};
+static struct store_cluster cluster = {.devices = devices, .device_count = DEVICES, .rings = &ring, .floor = 1};
 static struct store *store;
 static struct store_index *shared_index;
 static struct store_channel *channel;
 static int peer;
+static int has_woken_owner, is_index_revoked;
 
 static struct store_text take(struct store_text *input, size_t size)
 {
@@ -115,19 +127,31 @@ ssize_t __wrap_preadv2(int descriptor, const struct iovec *parts, int count, off
     return miss >= 2 ? -1 : __real_preadv2(descriptor, parts, count, offset, 0);
 }
 
-static void set_up(void)
+static void share_index(void)
 {
     static _Alignas(8) char environment[256] = "index";
     static const uint8_t flag;
+    REQUIRE((shared_index = store_index_new(&(void *){environment}, sizeof(void *), "index", &flag)));
+}
+
+static void set_up(void)
+{
     borrowed = (struct borrowed){fake_path, fake_begin, fake_renew, fake_end, fake_end, fake_table, fake_get,
                                  fake_cursor, fake_renew_cursor, fake_seek, fake_end, fake_xxh3_64, fake_xxh3_128};
     gf256_init();
     cluster.attention = eventfd(0, EFD_NONBLOCK);
-    REQUIRE((shared_index = store_index_new(&(void *){environment}, sizeof(void *), "index", &flag)));
+    share_index();
     REQUIRE((store = store_new(&cluster)));
 }
 
 /* The other node */
+
+static void handle_wakeups(void)
+{
+    while (store_poll(store))
+        has_woken_owner = 1;
+    store_flush(store);
+}
 
 static void poll_store(void)
 {
@@ -136,9 +160,7 @@ static void poll_store(void)
         store_fetch(payload);
         store_end_fetch(store, payload);
     }
-    while (store_poll(store))
-        continue;
-    store_flush(store);
+    handle_wakeups();
     for (size_t i = 0; i < DEVICES; i++)
         devices[i].is_cold = 0; /* a page fault of this process is no part of the input */
 }
@@ -188,10 +210,11 @@ static size_t step_bytes(void)
 /* Sends one response. Its serial is relative to that of its call, and large data is made up. */
 static int feed_response(void)
 {
-    static const uint8_t filler[WIRE_DATA_BYTES_MAX];
+    static uint8_t filler[WIRE_DATA_BYTES_MAX];
     struct wire_response head;
-    if (network_input.size < sizeof head || channel->is_broken)
+    if (network_input.size < sizeof head || !channel || channel->is_broken)
         return 0;
+    filler[0] = (uint8_t)++response_count;
     memcpy(&head, take(&network_input, sizeof head).data, sizeof head);
     head.serial += store->client.calls[head.call % CALLS_MAX].serial;
     feed(&head, sizeof head, step_bytes());
@@ -208,8 +231,11 @@ static int feed_response(void)
 
 static void close_channel(void)
 {
-    if (channel)
+    if (channel) {
+        int64_t messages = store_channel_messages(channel);
+        REQUIRE((messages < 0) == channel->is_broken && (channel->is_server || messages <= (int64_t)response_count));
         store_channel_close(store, channel);
+    }
     for (size_t i = 0; i < DEVICES; i++)
         REQUIRE(!devices[i].channels[STORE_RECORDS] && !devices[i].channels[STORE_PAYLOADS]);
     channel = NULL;
@@ -243,24 +269,105 @@ static void check_record(const struct store_record *record)
     }
 }
 
+/* Lets the time limit of a waiting read pass, while its disk and the other node do nothing. */
+static void time_out(struct store_read *read)
+{
+    REQUIRE(read->deadline_us);
+    read->deadline_us = 1;
+    timerfd_settime(store->timer, 0, &(struct itimerspec){.it_value.tv_nsec = 1}, NULL);
+    while (poll(&(struct pollfd){store->timer, POLLIN, 0}, 1, -1) < 1)
+        continue;
+    REQUIRE(poll(&(struct pollfd){store_epoll(store), POLLIN, 0}, 1, 0));
+}
+
+/* Applies the next event. Returns 0 if the download is cancelled. */
+static int pass_time(struct store_read *read, int is_waiting)
+{
+    REQUIRE(!is_waiting || channel || store->pool.queued);
+    int event = event_count < sizeof options.events ? options.events[event_count++] % EVENT_COUNT : NO_EVENT;
+    store_flush(store);
+    if (event == ANSWER || (event == NO_EVENT && is_waiting)) {
+        await();
+    } else if (event == TIMEOUT && is_waiting) {
+        time_out(read);
+    } else if (event == DISCONNECT) {
+        close_channel();
+    } else if (event == RING_CHANGE) {
+        cluster.epoch++;
+        cluster.ring_count = !cluster.ring_count; /* there are none while Python converts the new ones */
+    } else if (event == INDEX_REVOKED) {
+        store_index_revoke(shared_index);
+        is_index_revoked = 1;
+    } else if (event == TRIM) {
+        store_trim(store);
+    }
+    handle_wakeups();
+    return event != CANCEL;
+}
+
+struct download {
+    struct store_read *read;
+    uint64_t position, stop;
+    int is_continued; /* by Python */
+};
+
+/* Returns whether the download's caller was woken since the last call: the front as owner, or Python. */
+static int take_wakeup(const struct download *download)
+{
+    int has_attention = !eventfd_read(cluster.attention, &(eventfd_t){0}), has_owner = has_woken_owner;
+    has_woken_owner = 0;
+    REQUIRE(!download->is_continued || !has_owner);
+    return download->is_continued ? has_attention : has_owner;
+}
+
+/* Takes pieces until the download ends, fails or is cancelled. Returns the last status. */
+static int take_pieces(struct download *download)
+{
+    int (*next)(struct store_read *, struct store_text *) = download->is_continued ? store_continue : store_next;
+    uint64_t limit = download->position + DELIVERED_BYTES_MAX;
+    struct store_text piece;
+    int status = STORE_READY;
+    do {
+        int is_asleep = !take_wakeup(download) && status == STORE_WAITING;
+        status = next(download->read, &piece);
+        take_wakeup(download); /* a fetch that the call has queued is no answer yet */
+        continued[options.mode][status] += download->is_continued;
+        /* No wakeup is lost. Only a change of the rings ends a wait without one. */
+        REQUIRE(!is_asleep || status == STORE_WAITING || (status == STORE_UNAVAILABLE && cluster.epoch));
+        if (status == STORE_READY) {
+            touch(piece);
+            REQUIRE(piece.size && (download->position += piece.size) <= download->stop);
+            digest = (digest * 1000003 + piece.size) * 257 + (uint8_t)piece.data[0];
+        }
+    } while (status < STORE_END && download->position < limit && pass_time(download->read, status == STORE_WAITING));
+    REQUIRE(status != STORE_END || download->position == download->stop);
+    REQUIRE(status < STORE_END || next(download->read, &piece) == status);
+    return status;
+}
+
+/* Does what NativeReads.resume does after a failure within a body, if Python cannot open the rest. */
+static int resume(struct download *download, const struct store_record *record, int failure)
+{
+    uint64_t position = download->position;
+    if (!pass_time(download->read, 0))
+        return failure;
+    check_record(record);
+    struct store_text manifest = store_manifest(download->read);
+    REQUIRE(manifest.size == record->manifest_size_bytes && (!manifest.size || !memcmp(manifest.data, "ATOLLCM", 7)));
+    download->is_continued = 1;
+    int status = take_pieces(download);
+    REQUIRE(status != STORE_LATE);
+    REQUIRE(failure == STORE_LATE || (status == failure && download->position == position));
+    return status;
+}
+
 static int read_body(struct store_read *read, const struct store_record *record)
 {
-    uint64_t start = record->size_bytes * options.start / 255, stop = record->size_bytes * options.stop / 255, size = 0;
-    struct store_text piece;
-    int status;
+    uint64_t start = record->size_bytes * options.start / 255, stop = record->size_bytes * options.stop / 255;
+    struct download download = {read, start, stop, 0};
     store_select(read, start, stop);
-    while ((status = store_next(read, &piece)) < STORE_END && size < DELIVERED_BYTES_MAX) {
-        if (status == STORE_WAITING) {
-            REQUIRE(channel || store->pool.queued);
-            await();
-            continue;
-        }
-        touch(piece);
-        REQUIRE(piece.size && start + (size += piece.size) <= stop);
-    }
-    REQUIRE(status != STORE_END || start + size == stop);
-    REQUIRE(status < STORE_END || store_next(read, &piece) == status);
-    return status;
+    int status = take_pieces(&download);
+    return status > STORE_END && download.position > start ? resume(&download, record, status) : status;
 }
 
 static void read_object(void)
@@ -322,12 +429,18 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     memcpy(&options, take(&network_input, sizeof options).data, sizeof options);
     index_input = take(&network_input, options.index_size);
     options.mode %= MODE_COUNT;
-    response_bytes = 0;
+    response_bytes = event_count = response_count = 0;
+    cluster.epoch = 0, cluster.ring_count = 1;
     connect_devices();
     (options.mode == SERVE ? serve : read_object)();
     close_channel();
     poll_store();
     close(peer);
+    if (is_index_revoked) {
+        store_index_free(shared_index);
+        share_index();
+        is_index_revoked = 0;
+    }
     while (value_count)
         free(values[--value_count]);
     size_t free_count = 0;
@@ -337,9 +450,18 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     return 0;
 }
 
-__attribute__((destructor)) static void report(void)
+static void print_counts(uint64_t counts[MODE_COUNT][STORE_STATUS_COUNT])
 {
     for (size_t mode = 0; mode < MODE_COUNT; mode++)
         for (size_t status = 0; status < STORE_STATUS_COUNT; status++)
-            printf("%llu%c", (unsigned long long)outcomes[mode][status], status + 1 < STORE_STATUS_COUNT ? ' ' : '\n');
+            printf("%llu%c", (unsigned long long)counts[mode][status], status + 1 < STORE_STATUS_COUNT ? ' ' : '\n');
+}
+
+__attribute__((destructor)) static void finish(void)
+{
+    print_counts(outcomes);
+    print_counts(continued);
+    printf("%llu\n", (unsigned long long)digest);
+    if (store)
+        store_free(store);
 }

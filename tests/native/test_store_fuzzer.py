@@ -2,6 +2,7 @@
 
 import random
 import struct
+from itertools import product
 
 import msgpack
 import pytest
@@ -17,13 +18,19 @@ pytestmark = pytest.mark.process
 
 SERVE, LOCAL, MIXED, REMOTE = range(4)
 VOTE, RECORD, OPEN, READ, CLOSE = range(5)
+NO_EVENT, TIMEOUT, ANSWER, DISCONNECT, RING_CHANGE, INDEX_REVOKED, TRIM, CANCEL = range(8)
+EVENTS_MAX = 14
 BLOCK, ID, SEAL, WHOLE_COPY = 65536, bytes(12), bytes(16), 255
 FILE_BYTES, PACKED_BYTES = 5 * BLOCK + 7, 20000
 ABSENT = b"\xff\0\0"
 
 
 def image(size_bytes):
-    return bytes(size_bytes + -(-size_bytes // BLOCK) * 8 + 40)
+    """Return a payload whose blocks begin with their numbers. All checksums are 0."""
+    blocks = -(-size_bytes // BLOCK)
+    data = bytearray(size_bytes + blocks * 8 + 40)
+    data[:size_bytes:BLOCK] = range(1, blocks + 1)
+    return data
 
 
 def entry(body, part=1):
@@ -54,6 +61,7 @@ def request(kind, call=0, size_bytes=0, offset=0, length=0, fragment=WHOLE_COPY,
 
 INLINE, FILE = record(5, Where.INLINE), record(FILE_BYTES, Where.FILE)
 CODED = record(2 * FILE_BYTES, Where.FRAGMENTS, system={FRAGMENTS: "2+2 524288 0,1,-,3"})
+STRIPED = record(2 * FILE_BYTES, Where.FRAGMENTS, system={FRAGMENTS: "2+2 131072 0,1,-,3"})
 MANIFEST = Manifest([Segment(n, "parts", f"o/{n}", ID, 5, "0" * 32) for n in (1, 2)]).pack()
 MANIFEST = MANIFEST[:8] + SEAL + MANIFEST[24:]
 MULTIPART = record(10, Where.INLINE, manifest_size_bytes=len(MANIFEST))
@@ -63,6 +71,11 @@ FIND_FRAGMENT = entry(msgpack.packb(Fragment(1, 0, SEAL, ID, 0, 2, 2, 8 * BLOCK,
 VERSIONED = record(5, Where.INLINE, is_null=False)
 FIND_VERSION = entry(msgpack.packb((SEAL, ID)), 0) + entry(INLINE) + entry(msgpack.packb(ID))
 PACKED = entry(record(PACKED_BYTES, Where.INLINE))
+FIND_PART = entry(INLINE) + FIND_INLINE
+FIND_MANIFEST = entry(MULTIPART) * 2 + entry(MANIFEST)
+SEND_PART = response(0, data=INLINE) + response(1) + response(0, data=b"12345")
+SEND_MANIFEST = response(0, data=MULTIPART) + response(1) + response(0, data=MANIFEST)
+SEND_LARGE = response(1) + response(0, data=record(9 * BLOCK, Where.FILE)) + response(0, 8 * BLOCK)
 SCENARIOS = (  # the mode, the version, the index's values, and what the other node sends
     (LOCAL, 0, entry(INLINE) + FIND_INLINE, b""),
     (LOCAL, 1, entry(INLINE) * 2 + entry(b"123") + struct.pack("<BH", 1, 2) + b"45", b""),
@@ -71,20 +84,12 @@ SCENARIOS = (  # the mode, the version, the index's values, and what the other n
     (LOCAL, 0, entry(FILE) * 2 + place(FILE_BYTES) * 2, b""),
     (LOCAL, 0, PACKED * 2 + ABSENT + place(PACKED_BYTES), b""),
     (LOCAL, 0, entry(CODED) + FIND_FRAGMENT * 2, b""),
-    (LOCAL, 0, entry(MULTIPART) * 2 + entry(MANIFEST) + (entry(INLINE) + FIND_INLINE) * 2, b""),
+    (LOCAL, 0, FIND_MANIFEST + FIND_PART * 2, b""),
     (MIXED, 0, entry(FILE) + FIND_FILE, response(0)),
     (MIXED, 0, entry(CODED) + FIND_FRAGMENT, response(0) + response(1, FILE_BYTES)),
     (REMOTE, 0, b"", response(0, data=FILE) + response(1) + response(0, FILE_BYTES)),
-    (
-        REMOTE, 0, b"",
-        response(1) + response(0, data=record(9 * BLOCK, Where.FILE))
-        + response(0, 8 * BLOCK) + response(0, BLOCK),
-    ),
-    (
-        REMOTE, 0, b"",
-        response(0, data=MULTIPART) + response(1) + response(0, data=MANIFEST)
-        + (response(0, data=INLINE) + response(1) + response(0, data=b"12345")) * 2,
-    ),
+    (REMOTE, 0, b"", SEND_LARGE + response(0, BLOCK)),
+    (REMOTE, 0, b"", SEND_MANIFEST + SEND_PART * 2),
     (SERVE, 0, entry(INLINE) + entry(FILE), request(VOTE) + request(RECORD, 1)),
     (SERVE, 0, FIND_INLINE, request(OPEN, 5, 5, 0, 5, is_last=True) + request(READ, 5)),
     (
@@ -95,13 +100,40 @@ SCENARIOS = (  # the mode, the version, the index's values, and what the other n
 )  # fmt: skip
 
 
+SLOW_DISK = 0b10_00_10_00
+"""Every second non-blocking read misses the page cache."""
+SEND_STRIPES = response(1, 2 * BLOCK) * 2 + response(1, BLOCK + 7)
+LATE_SCENARIOS = (  # with a slow disk, these wait within their bodies
+    (LOCAL, 0, entry(FILE) + FIND_FILE, b""),
+    (LOCAL, 0, entry(STRIPED) + FIND_FRAGMENT * 2, b""),
+    (MIXED, 0, entry(FILE) + FIND_FILE, response(0)),
+    (MIXED, 0, entry(STRIPED) + FIND_FRAGMENT, response(0) + SEND_STRIPES),
+    (REMOTE, 0, b"", SEND_LARGE + response(0, BLOCK)),
+    (REMOTE, 0, b"", SEND_MANIFEST + SEND_PART * 2),
+)
+TIMEOUTS = [[*[NO_EVENT] * calls, TIMEOUT] for calls in range(1, 9)]
+FAILING_SCENARIOS = (  # the second part was replaced; the second piece is too short
+    (LOCAL, 0, FIND_MANIFEST + FIND_PART + entry(record(5, Where.INLINE, write_id=b"1" * 12)), b""),
+    (REMOTE, 0, b"", SEND_LARGE + response(0, BLOCK - 1)),
+)
+
+
+def encode(scenario, events=(), misses=0, step=0, span=(0, 255)):
+    mode, version, values, sent = scenario
+    options = mode, version, misses, step, *span, len(values), bytes(events)
+    return struct.pack(f"<6BH{EVENTS_MAX}s", *options) + values + sent
+
+
 def corpus(seed):
     rng = random.Random(seed)
-    for mode, version, values, sent in SCENARIOS:
-        yield struct.pack("<6BH", mode, version, 0, 0, 0, 255, len(values)) + values + sent
+    for scenario in (*SCENARIOS, *FAILING_SCENARIOS):
+        yield encode(scenario)
         for _ in range(4):
-            options = *rng.randbytes(2), *sorted(rng.randbytes(2))
-            yield struct.pack("<6BH", mode, version, *options, len(values)) + values + sent
+            events = [*[NO_EVENT] * rng.randrange(2 * EVENTS_MAX), *rng.randbytes(2)]
+            yield encode(scenario, events, *rng.randbytes(2), sorted(rng.randbytes(2)))
+    for scenario, events in product(LATE_SCENARIOS, TIMEOUTS):
+        later = rng.choices(range(CANCEL + 1), k=rng.randrange(4))
+        yield encode(scenario, events + later, SLOW_DISK)
 
 
 def build_fuzzer(folder, **options):
@@ -119,9 +151,22 @@ def fuzzer(tmp_path_factory):
     return build_fuzzer(tmp_path_factory.mktemp("fuzzer"))
 
 
+def table(lines):
+    return [[int(count) for count in line.split()] for line in lines]
+
+
 def outcomes(result):
     """Return how often each mode ended with each status."""
-    return [[int(count) for count in line.split()] for line in result.output]
+    return table(result.output[:4])
+
+
+def continued(result):
+    """Return how often `store_continue` returned each status, in each mode that reads."""
+    return table(result.output[5:8])
+
+
+def replay(fuzzer, inputs):
+    return fuzz(fuzzer, inputs, seed=0, runs=0)
 
 
 def check_reach(result):
@@ -129,15 +174,31 @@ def check_reach(result):
     assert served[Status.READY]
     for status in (Status.END, Status.ABSENT, Status.UNSUPPORTED, Status.DAMAGED):
         assert all(counts[status] for counts in reads)
+    for status in (Status.READY, Status.WAITING, Status.END):
+        assert all(counts[status] for counts in continued(result))
+    for status in (Status.ABSENT, Status.UNAVAILABLE, Status.DAMAGED):
+        assert any(counts[status] for counts in continued(result))
 
 
 @pytest.mark.slow
 def test_the_unchanged_scenarios_succeed(fuzzer):
     """Their messages are written here, so this also fixes the channel's format."""
-    served, *reads = outcomes(fuzz(fuzzer, list(corpus(0))[::5], seed=0, runs=0))
+    served, *reads = outcomes(replay(fuzzer, map(encode, SCENARIOS)))
     assert (served[Status.READY], sum(served)) == (10, 11)  # one reads a closed payload
     expected = [sum(one[0] == mode for one in SCENARIOS) for mode in (LOCAL, MIXED, REMOTE)]
     assert [counts[Status.END] for counts in reads] == [sum(counts) for counts in reads] == expected
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("scenario", LATE_SCENARIOS, ids=range(len(LATE_SCENARIOS)))
+def test_a_late_download_continues_with_the_same_pieces(fuzzer, scenario):
+    again = [NO_EVENT, TIMEOUT]  # the device is late for Python too
+    late = replay(fuzzer, [encode(scenario, events + again, SLOW_DISK) for events in TIMEOUTS])
+    assert any(counts[Status.END] for counts in continued(late))
+    counts = outcomes(late)[scenario[0]]
+    assert counts[Status.END] + counts[Status.LATE] == len(TIMEOUTS)  # late before the first piece
+    punctual = replay(fuzzer, [encode(scenario, (), SLOW_DISK)] * counts[Status.END])
+    assert late.output[-1] == punctual.output[-1]  # the pieces' digest
 
 
 @pytest.mark.slow
