@@ -111,10 +111,11 @@ def test_a_rule_does_not_promise_events_for_reads():
 
 
 async def test_notifications_are_added_and_removed(tmp_path, monkeypatch):
-    tested = []
+    tested, configured = [], []
 
-    async def try_targets(_request, arns, *_):
+    async def try_targets(_request, arns, _world, s3_settings):
         tested.extend(arns)
+        configured.append(s3_settings.notification_targets)
 
     monkeypatch.setattr("storage.s3.subresources.notification.try_targets", try_targets)
     settings = {"s3.notification_targets": {HOOK: "http://127.0.0.1:9/never-contacted"}}
@@ -125,10 +126,13 @@ async def test_notifications_are_added_and_removed(tmp_path, monkeypatch):
         await page.press("Add notification", target=HOOK, events="Deletions")
         page = await page.press("Add notification", target=HOOK, prefix=MARKUP, suffix=" %41")
         check(page.says(f"Deletions are sent to {HOOK}", f"below {MARKUP}", "end in %41"))
+        page = await page.press("Add notification", target=HOOK, events="Expirations")
         tested.clear()
-        page = (await page.press("Remove notification 1")).says("Uploads are sent", MARKUP)
+        page = (await page.press("Remove notification 3")).says("Uploads are sent", MARKUP)
         assert not tested, "an unreachable target would prevent the removal"
-        (await page.press("Remove notification 1")).says("No events are sent")
+        configured[0].clear()  # the operator removes the target
+        page = (await page.press("Remove notification 1")).says("Uploads are sent", MARKUP)
+        (await page.press("Remove notification 1")).says("No rules")
 
 
 @pytest.mark.parametrize("is_null", [False, True])

@@ -16,6 +16,7 @@ from storage.s3.events.configuration import (
     Rule,
     check_targets,
     parse_notification,
+    parse_stored,
     with_ids,
 )
 from storage.s3.events.validation import SKIP_HEADER, try_targets
@@ -23,6 +24,7 @@ from storage.s3.request import Request
 from storage.s3.response import XML, Response, document
 from storage.s3.routes import Handler
 from storage.s3.services import Services
+from storage.s3.settings import webhook_name
 
 ID_BYTES = 16
 log = get_logger(part="events")
@@ -61,18 +63,26 @@ class Notifications:
                 unless the request disables test events.
             FeatureUnavailableError: a node could not deliver to MinIO's webhooks.
         """
-        is_minio = self._settings.is_minio_webhook
+        body = await read_body(request, self._settings.document_bytes_max)
+        orphans = await self._kept_orphans(request, body)
+        removed_webhooks = {rule.arn for rule in orphans if webhook_name(rule.arn)}
+
+        def is_minio(arn: str) -> bool:
+            return self._settings.is_minio_webhook(arn) or arn in removed_webhooks
+
         data = with_ids(
-            await read_body(request, self._settings.document_bytes_max),
-            lambda: str(UUID(bytes=self._world.random.randbytes(ID_BYTES))),
-            is_minio,
+            body, lambda: str(UUID(bytes=self._world.random.randbytes(ID_BYTES))), is_minio
         )
         rules = parse_notification(data, is_minio)
         # MinIO sends no test event, so a webhook that was written for it may reject one.
-        others = [rule for rule in rules if not is_minio(rule.arn)]
+        others = [
+            rule
+            for rule in rules
+            if not (self._settings.is_minio_webhook(rule.arn) or rule in orphans)
+        ]
         check_targets(others, self._settings.notification_targets)
         _check_reads(rules, request.bucket)
-        if others != list(rules):
+        if any(is_minio(rule.arn) for rule in rules):
             await self._engine.features.activate(MINIO_WEBHOOKS)
         if others and request.headers.get(SKIP_HEADER, b"").lower() != b"true":
             arns = (rule.arn for rule in others)
@@ -82,6 +92,24 @@ class Notifications:
         else:
             await self._configurations.delete(request.existing, NOTIFICATION)
         return Response(200)
+
+    async def _kept_orphans(self, request: Request, body: bytes) -> set[Rule]:
+        """Return the stored rules that a document repeats, and whose targets have been removed.
+
+        A client can only replace all rules at once, so refusing these would block every change.
+        """
+        settings = self._settings
+        unknown = {
+            rule
+            for rule in parse_stored(body)
+            if not (
+                rule.arn in settings.notification_targets or settings.is_minio_webhook(rule.arn)
+            )
+        }
+        if not unknown:
+            return unknown
+        stored = await self._configurations.get_sound(request.existing, NOTIFICATION, parse_stored)
+        return unknown.intersection(stored or ())
 
 
 def _check_reads(rules: tuple[Rule, ...], bucket: str) -> None:

@@ -9,7 +9,7 @@ from trio.testing import MockClock
 
 from atoll.world.simulated import simulated_world
 from storage.s3.events.targets import make_target
-from storage.s3.settings import TARGET_SCHEMES, check_targets
+from storage.s3.settings import TARGET_SCHEMES, S3Settings, check_targets
 from tests.storage.s3.events.events_steps import OTHER, SETTINGS, WEBHOOK, Hook, rule
 from tests.storage.s3.s3_harness import S3, ApiError, Client, s3_api, service_model
 
@@ -52,6 +52,25 @@ async def test_all_events_that_aws_documents_can_be_asked_for(tester: Client) ->
     assert "s3:ObjectRetention:Put" in documented
     for kind in documented:
         await put(tester, QueueConfigurations=[rule(WEBHOOK, kind)])
+
+
+@pytest.mark.parametrize("setting", ["notification_targets", "minio_webhook_targets"])
+async def test_a_rule_whose_target_was_removed_does_not_block_changes(setting: str) -> None:
+    is_minio = setting == "minio_webhook_targets"
+    settings = S3Settings(**{setting: {"hook" if is_minio else WEBHOOK: "http://hook/"}})
+    events = ["s3:ObjectCreated:*", *["s3:ObjectAccessed:*"] * is_minio]
+    old = {"Id": "old", "QueueArn": WEBHOOK, "Events": events}
+    other = {"Id": "other", "QueueArn": WEBHOOK, "Events": ["s3:ObjectRemoved:*"]}
+    async with s3_api(settings) as s3:
+        tester = s3.clients["test:tester"]
+        await put(tester, QueueConfigurations=[old, other])
+        getattr(settings, setting).clear()
+        await put(tester, skips=False, QueueConfigurations=[old])
+        for refused in [old, other], [{**old, "Events": ["s3:ObjectTagging:*"]}]:
+            with pytest.raises(ApiError, match="Unable to validate"):
+                await put(tester, QueueConfigurations=refused)
+        stored = await tester.request("GET", "/photos", "notification")
+        assert [one.value("Id") for one in stored.xml("NotificationConfiguration")] == ["old"]
 
 
 async def test_without_one_an_empty_one_is_shown(tester: Client) -> None:
