@@ -9,6 +9,8 @@ from typing import Final, Protocol
 from atoll.aws.s3_client import ListedObject, RemoteS3Error, Strings, error_of, read_page
 from atoll.aws.xml import Element, XmlError, parse
 from atoll.http.client import HttpAnswer, HttpFailedError
+from storage.s3.bucket_details import MAJORITY
+from storage.s3.errors import ERRORS
 
 _SENDER: Final = "the store"
 _CONTROL_CHARACTER: Final = re.compile(rb"&#x(?:1?[0-9a-f]|fff[ef]);")
@@ -30,9 +32,14 @@ class Transport(Protocol):
 class Bucket:
     """A bucket. Requests raise `RemoteS3Error`. On cancel: a change may or may not be made."""
 
-    def __init__(self, transport: Transport, name: str) -> None:
+    def __init__(self, transport: Transport, name: str, headers: Strings | None = None) -> None:
         self._transport = transport
+        self._headers = headers or {}
         self.name = name
+
+    def consistent(self) -> Bucket:
+        """Return this bucket with reads that fail rather than return stale data."""
+        return Bucket(self._transport, self.name, {MAJORITY: "true"})
 
     async def request(
         self,
@@ -45,7 +52,7 @@ class Bucket:
         """Send a request that must succeed."""
         try:
             answer = await self._transport.send(
-                method, self.name, key, query or {}, headers or {}, body
+                method, self.name, key, query or {}, {**self._headers, **(headers or {})}, body
             )
         except HttpFailedError as error:
             raise RemoteS3Error(str(error)) from error
@@ -77,13 +84,15 @@ def root_of(answer: HttpAnswer, name: str) -> Element:
     """Parse an answer's document.
 
     Raises:
-        RemoteS3Error: it is another document. A slow operation reports its error with status 200.
+        RemoteS3Error: it is another document. A slow operation reports its error with status
+            200; this has the error's usual status.
     """
     answer = _readable(answer)
     try:
         return parse(answer.body, name)
     except XmlError as error:
-        raise error_of(answer, _SENDER) from error
+        status, _ = ERRORS.get(error_of(answer, _SENDER).code, (answer.status, ""))
+        raise error_of(answer._replace(status=status), _SENDER) from error
 
 
 def _readable(answer: HttpAnswer) -> HttpAnswer:

@@ -228,7 +228,7 @@ def restore(
     """Return the objects of the bucket NAME to their state at an earlier time.
 
     It shows a preview and asks first. It only adds versions and delete markers, so another restore
-    undoes it. Repeat it to resume it. Exits with 1 if it skips an object.
+    undoes it. Repeat it to resume it. Exits with 1 if it skips an object or stops early.
     """
     from storage.buckets.restore_command import restore_bucket
 

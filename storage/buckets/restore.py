@@ -9,10 +9,9 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 from dataclasses import dataclass
-from functools import partial
 from typing import Final, NamedTuple
 
-from atoll.aws.s3_client import RemoteS3Error
+from atoll.aws.s3_client import ListedObject, RemoteS3Error
 from atoll.concurrency import gather
 from atoll.errors import OperatorError
 from storage.buckets.bucket import Bucket
@@ -23,6 +22,7 @@ from storage.buckets.versions import (
     NotVersionedError,
     add_delete_marker,
     is_copy,
+    is_stored,
     restore_version,
 )
 from storage.s3 import bucket_details as details
@@ -30,7 +30,19 @@ from storage.s3 import bucket_details as details
 BATCH_SIZE: Final = 1000
 AT_ONCE: Final = 8
 _CHANGED: Final = "It was written during the restore."
-_FATAL: Final = frozenset(("NoSuchBucket", "QuotaExceeded", "InvalidAccessKeyId", "ExpiredToken"))
+_UNFINISHED: Final = "It is listed as deleted, but that deletion has not finished."
+_FATAL: Final = frozenset(
+    ("NoSuchBucket", "QuotaExceeded", "InsufficientStorage", "InvalidAccessKeyId", "ExpiredToken")
+)
+_CONFLICTS: Final = frozenset(("PreconditionFailed", "ConditionalRequestConflict", "NoSuchKey"))
+
+
+class StoppedError(RemoteS3Error):
+    """The request for an object failed in a way in which those for the others would fail too."""
+
+    def __init__(self, key: str, error: RemoteS3Error) -> None:
+        super().__init__(str(error), error.status, error.code)
+        self.key = key
 
 
 class Outcome(NamedTuple):
@@ -98,15 +110,29 @@ class Restore:
         """Restore the objects after a key, and report each in order. On cancel: repeat it.
 
         Raises:
-            RemoteS3Error: the store is unavailable, or would refuse the other objects too.
+            RemoteS3Error: the store is unavailable, or would refuse the other objects too. It is
+                a `StoppedError` if the request was for an object. What was done is reported first.
             NotVersionedError: versioning is not enabled.
         """
         async with aclosing(self._batches(after)) as batches:
             async for batch in batches:
-                # It is read after the listing, so that it accounts for all that expired before.
-                expiry = await read_expiry(self.bucket)
-                for outcome in await gather(partial(self._try, expiry, is_preview), batch, AT_ONCE):
-                    report(outcome)
+                await self._run_batch(batch, report, is_preview)
+
+    async def _run_batch(
+        self, batch: list[History], report: Callable[[Outcome], None], is_preview: bool
+    ) -> None:
+        # It is read after the listing, so that it accounts for all that expired before.
+        expiry = await read_expiry(self.bucket)
+        outcomes: dict[int, Outcome] = {}
+
+        async def restore(number: int) -> None:
+            outcomes[number] = await self._try(expiry, is_preview, batch[number])
+
+        try:
+            await gather(restore, range(len(batch)), AT_ONCE)
+        finally:
+            for number in sorted(outcomes):
+                report(outcomes[number])
 
     async def _batches(self, after: str) -> AsyncGenerator[list[History]]:
         batch: list[History] = []
@@ -127,32 +153,49 @@ class Restore:
             reason = str(error)
         except RemoteS3Error as error:
             if error.is_transient or error.code in _FATAL:
-                raise
-            is_changed = error.code in ("PreconditionFailed", "ConditionalRequestConflict")
-            reason = _CHANGED if is_changed or error.code == "NoSuchKey" else f"Failed: {error}"
+                raise StoppedError(history.current.key, error) from error
+            reason = f"Failed: {error}"
         return Outcome(history.current.key, Action.SKIP, reason=reason)
 
     async def _restore(self, expiry: Expiry, is_preview: bool, history: History) -> Outcome:
         current, then, action = history.current, history.then, history.action
         if not self.is_best_effort and (gap := expiry.gap_in(history, self.time_ms)):
             raise NotRestoredError(gap)
-        if action is Action.NONE or (
-            action is Action.RESTORE and then and await is_copy(self.bucket, then, current)
-        ):
+        if history.successor is None or await self._is_as_before(history, current):
             return Outcome(current.key, Action.NONE)
         if current.modified_ms > self.started_ms:
             raise NotRestoredError(_CHANGED)
-        if action is Action.DELETE or then is None:
+        try:
             if not is_preview:
-                await add_delete_marker(self.bucket, current)
-            return Outcome(current.key, Action.DELETE)
-        if not is_preview:
-            # The version may be in such a class only because it was replaced.
-            archives = {
-                transition.storage_class
-                for rule in expiry.rules
-                if current.key.startswith(rule.filter.prefix)
-                for transition in rule.noncurrent_transitions
-            }
-            await restore_version(self.bucket, then, current, archives)
-        return Outcome(current.key, Action.RESTORE, then.size_bytes)
+                await self._write(expiry, history)
+        except RemoteS3Error as error:
+            if error.code not in _CONFLICTS:
+                raise
+            # If an answer was lost, the repeated request conflicts with its own first attempt.
+            async with aclosing(self.bucket.versions(current.key)) as versions:
+                latest = await anext(versions, current)
+            if latest.key != current.key or not await self._is_as_before(history, latest):
+                raise NotRestoredError(_CHANGED) from error
+        return Outcome(current.key, action, then.size_bytes if then else 0)
+
+    async def _is_as_before(self, history: History, current: ListedObject) -> bool:
+        """Return whether a version that is newer than the time gives the object its old state."""
+        if history.then and history.action is Action.RESTORE:
+            return await is_copy(self.bucket, history.then, current)
+        if current.is_delete_marker and not await is_stored(self.bucket, current):
+            raise NotRestoredError(_UNFINISHED)
+        return current.is_delete_marker
+
+    async def _write(self, expiry: Expiry, history: History) -> None:
+        current, then = history.current, history.then
+        if then is None or then.is_delete_marker:
+            await add_delete_marker(self.bucket, current)
+            return
+        # The version may be in such a class only because it was replaced.
+        archives = {
+            transition.storage_class
+            for rule in expiry.rules
+            if current.key.startswith(rule.filter.prefix)
+            for transition in rule.noncurrent_transitions
+        }
+        await restore_version(self.bucket, then, current, archives)

@@ -14,13 +14,15 @@ from typing import Final
 import click
 import trio
 
+from atoll.aws.s3_client import RemoteS3Error
 from atoll.commands import confirm
 from atoll.console import Progress, format_size, printable, progress
 from atoll.errors import OperatorError
 from atoll.times import TimeFormat, format_time_ms
 from storage.buckets.bucket import Bucket
 from storage.buckets.history import Action
-from storage.buckets.restore import Outcome, Restore, read_expiry
+from storage.buckets.restore import Outcome, Restore, StoppedError, read_expiry
+from storage.buckets.versions import NotVersionedError
 
 EXAMPLES_MAX: Final = 10
 """How many objects the preview names for each action."""
@@ -34,6 +36,10 @@ _DISPLACES: Final = (
     "A lifecycle rule limits the number of versions, so each change may remove an object's oldest "
     "version for good. To keep them all, disable that rule first."
 )
+_REMEDIES: Final = {
+    "QuotaExceeded": "Raise the quota (old versions and their copies both count)",
+    "InsufficientStorage": "Make space on the store's disks",
+}
 
 
 def parse_time_ms(text: str, now_ms: int) -> int:
@@ -105,11 +111,12 @@ async def restore_bucket(
     dry_run: bool,
     yes: bool,
 ) -> bool:
-    """Preview a restore, and carry it out; return whether no object was skipped.
+    """Preview a restore, and carry it out; return whether it finished and skipped no object.
 
     Args:
         store_flags: the flags that chose the store, for the commands that it prints.
     """
+    bucket = bucket.consistent()
     expiry = await read_expiry(bucket)
     time_ms = parse_time_ms(time, expiry.now_ms)
     restore = Restore(bucket, time_ms, expiry.now_ms, prefix, best_effort)
@@ -133,15 +140,35 @@ async def restore_bucket(
         return not preview.counts[Action.SKIP]
     if not yes:
         confirm()
+    return await _carry_out(restore, preview, store_flags)
+
+
+async def _carry_out(restore: Restore, preview: _Tally, store_flags: Sequence[str]) -> bool:
     undo = replace(restore, time_ms=restore.started_ms, is_best_effort=False)
-    click.echo(f"To resume: {_command(restore, store_flags)}")
-    click.echo(f"To undo:   {_command(undo, store_flags)}")
+    click.echo(f"To resume:        {_command(restore, store_flags)}")
+    click.echo(f"To undo this run: {_command(undo, store_flags)}")
+    failure = ""
     with progress("Restoring", preview.counts.total() - preview.unchanged_at_start) as bar:
         result = _Tally(bar, {Action.SKIP: sys.maxsize})
         result.counts[Action.NONE] = preview.unchanged_at_start
-        await restore.run(result.add, is_preview=False, after=preview.unchanged_up_to)
+        try:
+            await restore.run(result.add, is_preview=False, after=preview.unchanged_up_to)
+        except (RemoteS3Error, NotVersionedError) as error:
+            failure = _explain(error)
     click.echo(result.summary("restored", "deleted"))
-    return not result.counts[Action.SKIP]
+    if failure:
+        click.echo(f"{failure}, and then run: {_command(restore, store_flags)}", err=True)
+    return not (failure or result.counts[Action.SKIP])
+
+
+def _explain(error: RemoteS3Error | NotVersionedError) -> str:
+    """Return why a restore stopped, and on a second line the remedy."""
+    location = f" at {error.key}" if isinstance(error, StoppedError) else ""
+    remedy = "Correct that"
+    if isinstance(error, RemoteS3Error):
+        remedy = "Wait until the store is available" if error.is_transient else remedy
+        remedy = _REMEDIES.get(error.code, remedy)
+    return printable(f"The restore stopped{location}: {error}") + f"\n{remedy}"
 
 
 def _command(restore: Restore, store_flags: Sequence[str]) -> str:

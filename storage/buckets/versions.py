@@ -67,6 +67,7 @@ async def undelete(bucket: Bucket, key: str) -> None:
         NotRestoredError: the object exists, has no version left, or needs a customer's key.
         NotVersionedError: versioning is not enabled.
     """
+    bucket = bucket.consistent()
     stored = await bucket.request("GET", query={"versioning": ""})
     if root_of(stored, "VersioningConfiguration").value("Status") != "Enabled":
         raise NotVersionedError(f"Enable versioning of {bucket.name} to restore its objects.")
@@ -120,6 +121,21 @@ async def add_delete_marker(bucket: Bucket, current: ListedObject) -> None:
     modified = http_date(at_milliseconds(current.modified_ms)).decode()
     headers = {**_unless_changed(current), "x-amz-if-match-last-modified-time": modified}
     _check_versioned(bucket, await bucket.request("DELETE", current.key, headers=headers))
+
+
+async def is_stored(bucket: Bucket, marker: ListedObject) -> bool:
+    """Return whether a listed delete marker exists.
+
+    A listing may show a failed write that only one replica has. A read either completes that
+    write, or does not find it.
+    """
+    try:
+        await bucket.request("HEAD", marker.key, _id(marker))
+    except RemoteS3Error as error:
+        if error.status not in (404, 405):
+            raise
+        return error.status == 405  # S3's answer for a delete marker
+    return False
 
 
 async def is_copy(bucket: Bucket, version: ListedObject, current: ListedObject) -> bool:

@@ -22,6 +22,7 @@ from storage.placement.epochs import Epochs
 from storage.proxy.agreement.request_scope import RequestScope, request_scope
 from storage.proxy.engine import Engine
 from storage.proxy.multipart.multipart import Multipart
+from storage.proxy.registers.reachable import for_reader
 from storage.ratelimit.limits import RateLimits
 from storage.s3 import bucket_status, buckets, listing
 from storage.s3.access.audit import audit_bucket_request
@@ -31,6 +32,7 @@ from storage.s3.access.gate import Gate, ReadOnlyAccounts
 from storage.s3.access.owner import check_owner
 from storage.s3.addressing import Addressing, read_address
 from storage.s3.attributes.versions import asked_version
+from storage.s3.bucket_details import MAJORITY
 from storage.s3.configuration import Configurations
 from storage.s3.control import S3Control
 from storage.s3.cors import CORS_POINTER, allow_origins, let_page_read
@@ -72,6 +74,7 @@ _NO_BUCKET_OPERATIONS: Final = frozenset(("CreateBucket", "Preflight", "PostObje
 """Operations that find their bucket themselves, if they need one. PostObject authenticates late."""
 
 _LISTINGS: Final = frozenset(("ListObjects", "ListObjectsV2"))
+_MAJORITY: Final = MAJORITY.encode()
 _READING: Final = frozenset(("GET", "HEAD"))
 _EXPECTED_OWNER: Final = b"x-amz-expected-bucket-owner"
 
@@ -199,6 +202,8 @@ class S3App:
         if SHED in request.scope:
             return self._refusal(S3Error("SlowDown", headers=(RETRY_AFTER,)), request)
         headers = request.headers
+        if _MAJORITY in headers:
+            for_reader.set(False)
         host = headers.get(b"host", b"")
         host_bucket = self.addressing.bucket_of_host(host)
         if host_bucket and self._sites.bucket_of_host(host):

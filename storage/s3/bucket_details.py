@@ -1,4 +1,4 @@
-"""Headers with facts that `atoll bucket` needs and S3 lacks. They are sent only on request."""
+"""Headers that `atoll bucket` needs and S3 lacks. Responses have them only on request."""
 
 from __future__ import annotations
 
@@ -13,6 +13,8 @@ from storage.s3.request import Request
 
 DETAILS: Final = "x-atoll-details"
 """In a request: asks for the other headers."""
+MAJORITY: Final = "x-atoll-majority"
+"""In a request: asks for 503 instead of a stale answer, whatever the storage policy allows."""
 OBJECTS: Final = "x-atoll-objects"
 SIZE_BYTES: Final = "x-atoll-size-bytes"
 NOW_MS: Final = "x-atoll-now-ms"

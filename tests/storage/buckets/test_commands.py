@@ -147,8 +147,8 @@ async def test_a_restore_asks_first_and_can_be_undone(s3, tester):
     assert output.count(f"Z --endpoint-url={URL}\n") == 2
     assert output.endswith("1 restored (0 KiB), 0 deleted, 0 skipped, 1 unchanged.\n")
     assert (await tester.request("GET", "/photos/b")).body == b"b"
-    assert "0 to restore" in await run(re.search("To resume: atoll (.*)", output)[1])
-    await run(re.search("To undo: +atoll (.*)", output)[1] + " --yes")
+    assert "0 to restore" in await run(re.search("To resume: +atoll (.*)", output)[1])
+    await run(re.search("To undo this run: atoll (.*)", output)[1] + " --yes")
     assert (await tester.request("GET", "/photos/b")).status == 404
     assert "skip     a  Versioning" in await run("bucket restore photos --to 1d", status=1)
 
