@@ -80,7 +80,7 @@ async def test_old_versions_return_from_a_tier(write, storage_class):
         assert "0 skipped, 6 unchanged" in (await accident.restore()).output
 
 
-@pytest.mark.sample(is_behind=[True], markers=["Enabled"])
+@pytest.mark.long
 @pytest.mark.parametrize("markers", ["Enabled", "Disabled"])
 @pytest.mark.parametrize("is_behind", [False, True])
 async def test_the_destination_of_replication_follows(is_behind, markers):
