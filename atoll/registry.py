@@ -177,7 +177,7 @@ USERS: Sequence[str] = ("identity.roster.offline:RosterUsers",)
 ``def open(data, secret, config, world)`` returns a `storage.auth.authenticator.Authenticator` that
 is also a `storage.sites.credentials.ProjectSource`. A rotation
 of the cluster's keys waits while its ``has_retired_keys()`` is true. Native reads rely on its keys
-for 0.1 s after ``begin_lease()`` has returned true; see docs/design/native-reads.md.
+for 0.2 s after ``begin_lease()`` has returned true; see docs/design/native-reads.md.
 """
 
 CONFIG_SECTIONS: Mapping[str, str] = MappingProxyType(

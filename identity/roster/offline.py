@@ -157,7 +157,7 @@ class RosterUsers:
         return known.key
 
     def begin_lease(self) -> bool:
-        """Return whether answers from now on may be relied on for `LEASE_S`.
+        """Return whether answers from now on may be relied on for `GRANT_S`.
 
         Identity then waits for so long before it acknowledges a change.
         """

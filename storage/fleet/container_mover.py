@@ -23,7 +23,7 @@ from storage.model.object import ObjectRecord, object_prefix
 from storage.model.reserved import parts_of, uploads_of
 from storage.placement.epochs import Epochs
 from storage.placement.voters import Placement
-from storage.proxy.agreement.leases import run_out
+from storage.proxy.agreement.leases import GRANT_S, run_out
 from storage.proxy.agreement.quorum import blocking, majority
 from storage.proxy.garbage import Candidate, DeviceFragments, DeviceRecord
 from storage.proxy.store import Store
@@ -162,7 +162,7 @@ class ContainerMover:
         """Wait for older requests, once for each stage: a fence restarts a ring change's step."""
         fenced = self._fenced.get(order.place, [])
         if not all(any(is_same_stage(one, other) for other in fenced) for one in containers):
-            await run_out()  # requests that start after this see the current stage
+            await run_out(GRANT_S)  # requests that start after this see the current stage
             await self._wait(self._note)
             self._fenced[order.place] = containers
 

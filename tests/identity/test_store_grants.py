@@ -69,7 +69,7 @@ async def test_a_repeated_change_finishes_one_that_was_cut_off(cloud, waits, mon
     waits.reset_mock()
     found_keys = []
 
-    async def find_key():
+    async def find_key(_term_s):
         found_keys.append(await cloud.workers.find(key))
 
     waits.side_effect = find_key

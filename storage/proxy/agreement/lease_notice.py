@@ -18,9 +18,10 @@ from pathlib import Path
 from typing import Final
 
 from atoll.world import BlockFile, DiskError, World
-from storage.proxy.agreement.leases import LEASE_S, run_out
+from storage.proxy.agreement.leases import GRANT_S, run_out
 
 TICK_S: Final = 0.25
+"""At least `GRANT_S`, because a writer looks at only two cells."""
 CELLS: Final = 4096
 CELL_BYTES: Final = 8
 
@@ -55,10 +56,10 @@ class LeaseNotice:
         return True
 
     async def run_out(self, kind: Leased = Leased.KEYS) -> None:
-        """Wait until all announced leases that began before now have expired."""
+        """Wait until all announced leases and grants that began before now have expired."""
         now_s = self._clock.monotonic_s()
-        if any(self._may_contain(*_cell(kind, at_s)) for at_s in (now_s, now_s - LEASE_S)):
-            await run_out()
+        if any(self._may_contain(*_cell(kind, at_s)) for at_s in (now_s, now_s - GRANT_S)):
+            await run_out(GRANT_S)
 
     def _may_contain(self, offset: int, content: bytes) -> bool:
         try:

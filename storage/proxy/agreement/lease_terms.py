@@ -12,7 +12,7 @@ from atoll.features import FeatureGate
 from storage.model.features import GRANTS
 from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.lease_notice import Leased, LeaseNotice
-from storage.proxy.agreement.leases import run_out
+from storage.proxy.agreement.leases import GRANT_S, run_out
 
 
 class LeaseTerms:
@@ -29,7 +29,7 @@ class LeaseTerms:
         self._replicas = context.voters.replicas
 
     def begin(self, kind: Leased = Leased.KEYS) -> bool:
-        """Return whether reads of a kind of record that begin now may be relied on for `LEASE_S`.
+        """Return whether reads of a kind of record that begin now may be relied on for `GRANT_S`.
 
         A node that has all devices takes itself for the whole cluster, and waits only for its own
         leases. So no other node may hold one: none without devices, and none while rings change.
@@ -56,10 +56,10 @@ class LeaseTerms:
                 always leased, without an announcement.
         """
         if is_replicated:
-            await run_out()
+            await run_out(GRANT_S)
         elif self.notice is None:
             return
         elif all(replica.is_local for replica in self._replicas.values()):
             await self.notice.run_out(kind)
         else:
-            await run_out()
+            await run_out(GRANT_S)

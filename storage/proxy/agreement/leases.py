@@ -14,6 +14,10 @@ from typing import Final, Generic, TypeVar
 import trio
 
 LEASE_S: Final = 0.1
+"""Releases up to 0.4.0 wait only this long after changing a container, so it must not grow."""
+GRANT_S: Final = 0.2
+"""How long a grant for native reads may rely on a key and a bucket. It is longer than a lease,
+because no request waits for its renewal, which a busy worker can delay by more than 0.1 s."""
 LEASES_MAX: Final = 1024
 K = TypeVar("K")
 T = TypeVar("T")
@@ -90,6 +94,10 @@ class Leases(Generic[K, T]):
         self._held.pop(key, None)
 
 
-async def run_out() -> None:
-    """Wait until all leases on records that were replaced before now have expired."""
-    await trio.sleep(LEASE_S)
+async def run_out(term_s: float = LEASE_S) -> None:
+    """Wait until all leases on records that were replaced before now have expired.
+
+    Args:
+        term_s: `GRANT_S` if a grant may rest on such a record.
+    """
+    await trio.sleep(term_s)

@@ -44,6 +44,7 @@ from storage.proxy.agreement.container_registers import DELETION
 from storage.proxy.agreement.key_locks import KeyLocks
 from storage.proxy.agreement.lease_notice import Leased
 from storage.proxy.agreement.lease_terms import LeaseTerms
+from storage.proxy.agreement.leases import run_out
 from storage.proxy.agreement.quorum import Verdict, majority
 from storage.proxy.engine import ContainerCondition
 from storage.proxy.listings.listings import Owner, exact_counters
@@ -116,12 +117,14 @@ class Containers:
     async def _let_leases_run_out(self, name_hash: bytes, before: ContainerRecord | None) -> None:
         """Wait until no request uses the record that was replaced.
 
-        With one voter, only grants lease a record, and only that of a bucket. So the step that
-        makes a new container a bucket does not wait.
+        Grants rest only on buckets, and requests lease only records with several voters. So the
+        step that makes a new container a bucket does not wait for grants.
         """
         is_replicated = len(self._placement.container(name_hash)) > 1
-        if is_replicated or (before is not None and BUCKET_OWNER in before.metadata):
+        if before is not None and BUCKET_OWNER in before.metadata:
             await self._lease_terms.run_out(Leased.BUCKETS, is_replicated=is_replicated)
+        elif is_replicated:
+            await run_out()
 
     async def counters(
         self, record: ContainerRecord, collect: CollectRefunds | None = None

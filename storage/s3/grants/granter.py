@@ -1,7 +1,7 @@
 """Keeps grants installed for the clients that read often, and renews them before they expire.
 
 A round of renewals notes the time, and then reads what each grant rests on. If that is unchanged,
-the grant holds for `LEASE_S` from the noted time, because every change waits for so long before it
+the grant holds for `GRANT_S` from the noted time, because every change waits for so long before it
 is acknowledged. A renewal costs about as much as a request, so each request pays for one: a client
 that reads seldom causes none.
 """
@@ -20,7 +20,7 @@ from atoll.world import World, wall_s
 from storage.auth.keys import AccessKey
 from storage.model.errors import StoreError
 from storage.placement.epochs import Epochs
-from storage.proxy.agreement.leases import LEASE_S
+from storage.proxy.agreement.leases import GRANT_S, LEASE_S
 from storage.proxy.agreement.request_scope import RequestScope, request_scope
 from storage.s3.access.grant import Grant, GrantTable, GrantUse
 from storage.s3.grants.rules import Basis, Client, GrantRules
@@ -32,8 +32,9 @@ CLIENT_GRANTS_MAX: Final = 64
 CLIENTS_MAX: Final = 1024
 NAMES_MAX: Final = 8
 """How many new grants a client can get in one round."""
-TERM_S: Final = LEASE_S - 0.001
-"""Just below a lease, so that the leases that a round has renewed serve all of its clients."""
+BASIS_AGE_S_MAX: Final = 0.001
+"""A round accepts a read that began this long before it, so that its clients can share leases."""
+TERM_S: Final = GRANT_S - BASIS_AGE_S_MAX
 ROUND_S: Final = 0.04
 RENEWAL_DEADLINE_S: Final = 1.0
 CREDIT_MAX: Final = 25
@@ -150,7 +151,7 @@ class Granter:
         if len(self._seen_s) >= CLIENTS_MAX:
             self._seen_s.clear()
         self._seen_s[client] = now_s
-        credit = (now_s - previous_s < LEASE_S) + sent_bytes // BYTES_PER_CREDIT
+        credit = (now_s - previous_s < GRANT_S) + sent_bytes // BYTES_PER_CREDIT
         if not credit:
             return  # a grant would expire before the next request
         if holder is None:
@@ -180,7 +181,7 @@ class Granter:
     def _start_round(self, table: GrantTable, nursery: trio.Nursery) -> None:
         # Both times come before the announcements and the reads, and the earlier one is the limit.
         now_s, scope = self._clock.monotonic_s(), RequestScope()
-        scope.lease_time = scope.arrived + TERM_S
+        scope.lease_time = scope.arrived + LEASE_S - BASIS_AGE_S_MAX
         due: list[Client] = []
         for client, holder in list(self._holders.items()):
             self._collect_use(table, holder)

@@ -13,7 +13,7 @@ from atoll.world.simulated import simulated_world
 from storage.proxy.agreement import lease_notice
 from storage.proxy.agreement.lease_notice import TICK_S, LeaseNotice
 from storage.proxy.agreement.lease_terms import LeaseTerms
-from storage.proxy.agreement.leases import LEASE_S
+from storage.proxy.agreement.leases import GRANT_S
 
 PATH = Path("/run/leases")
 
@@ -25,7 +25,7 @@ async def has_waited(run_out):
 
 
 @pytest.mark.parametrize("start_s", [0, TICK_S - 0.001, TICK_S * lease_notice.CELLS - 0.001])
-@pytest.mark.parametrize(("age_s", "waits"), [(0, True), (LEASE_S * 0.99, True), (1, False)])
+@pytest.mark.parametrize(("age_s", "waits"), [(0, True), (GRANT_S * 0.99, True), (1, False)])
 async def test_a_change_waits_while_an_announced_lease_may_last(
     autojump_clock, start_s, age_s, waits
 ):

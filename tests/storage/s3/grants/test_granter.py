@@ -13,7 +13,7 @@ from storage.auth.chain import SeveralKeys
 from storage.model.container import Move, Stage
 from storage.model.errors import UnavailableError
 from storage.model.features import GRANTS
-from storage.proxy.agreement.leases import LEASE_S
+from storage.proxy.agreement.leases import GRANT_S, LEASE_S
 from storage.replica.page_cache import HITS_UNTIL_WARM
 from storage.s3.cors import VARY
 from storage.s3.grants import granter
@@ -147,7 +147,7 @@ async def test_a_grant_counts_from_before_a_slow_read(autojump_clock, worker, ow
 
     async def slowly(rules, client):
         basis = await read_basis(rules, client)
-        await trio.sleep(LEASE_S)
+        await trio.sleep(GRANT_S)
         return basis
 
     monkeypatch.setattr(GrantRules, "read_basis", slowly)
@@ -226,7 +226,7 @@ async def test_grants_end_while_the_store_does_not_answer(
     assert (await worker.read_often(owner))[-1]
     with monkeypatch.context() as patch:
         patch.setattr(GrantRules, "read_basis", fail)
-        await trio.sleep(LEASE_S)
+        await trio.sleep(GRANT_S)
         assert not any(await worker.read_often(owner, count=5))
     assert (await worker.read_often(owner, count=8))[-1]
 
@@ -241,6 +241,13 @@ async def test_a_lone_client_is_served_under_grants_and_its_key_is_noted(
     assert await worker.read(owner)
     await trio.sleep(granter.IDLE_S + 0.1)
     assert not worker.table.expiries
+
+
+async def test_a_grant_outlasts_the_stalls_of_a_busy_worker(autojump_clock, worker, owner):
+    assert (await worker.read_often(owner))[-1]
+    for count in range(1, 6):
+        autojump_clock.jump(0.15)  # no task runs meanwhile
+        assert all(await worker.read_often(owner, count=count, pause_s=0.013))
 
 
 async def test_a_client_that_reads_seldom_causes_no_renewals(autojump_clock, worker, owner):

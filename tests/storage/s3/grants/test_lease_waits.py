@@ -6,11 +6,15 @@ from unittest.mock import patch
 import pytest
 import trio
 
+from storage.fleet.container_mover import ContainerMover
+from storage.fleet.move_orders import Order, give_order
 from storage.minio.app import MinioApp
+from storage.placement.epochs import Epochs
 from storage.proxy.agreement import lease_notice
-from storage.proxy.agreement.leases import LEASE_S
+from storage.proxy.agreement.leases import GRANT_S, LEASE_S
 from storage.s3.grants.rules import GrantRules
 from storage.s3.iam import store as directory_store
+from tests.storage.proxy.moving_env import spend_nothing
 from tests.storage.s3.grants.grant_harness import open_worker
 from tests.storage.s3.iam.iam_harness import IamFault, iam_of, make_user, policy
 
@@ -31,7 +35,7 @@ def admin(worker):
 async def cut_off(change):
     """Cancel a change after it was stored, when it begins to wait for leases."""
 
-    async def cancel():
+    async def cancel(_term_s):
         scope.cancel()
         await trio.lowlevel.checkpoint()
 
@@ -76,6 +80,34 @@ async def test_on_one_node_a_change_of_a_bucket_does_not_wait_for_leases_on_keys
     await user.call("DeleteBucketPolicy", Bucket="another")
     await user.call("DeleteBucket", Bucket="another")
     assert trio.current_time() - started_s < LEASE_S / 2
+
+
+async def test_only_a_change_of_a_bucket_waits_longer_than_a_lease(autojump_clock):
+    async with open_worker(devices=3, replicas=3) as worker:
+        store = worker.s3.memory.store
+        await store.create_container("AUTH_test", "plain", {})
+        for name, wait_s in (("plain", LEASE_S), ("bucket", GRANT_S)):
+            started_s = trio.current_time()
+            await store.update_container("AUTH_test", name, {"x-container-meta-a": "b"})
+            assert trio.current_time() - started_s == pytest.approx(wait_s, abs=LEASE_S / 2)
+
+
+async def test_a_move_to_another_storage_policy_waits_for_grants(autojump_clock, monkeypatch):
+    async with open_worker(policies=("old=1,default", "new=1")) as worker:
+        memory, owner, grants = worker.s3.memory, worker.s3.clients["test:tester"], []
+
+        async def fence(_):
+            grants.append(worker.table.find(owner.access_key, "bucket", "a/x"))
+
+        assert (await worker.read_often(owner))[-1]
+        # A renewal would notice the move, and remove the grant before it expires.
+        monkeypatch.setattr(GrantRules, "read_basis", lambda *_: trio.sleep_forever())
+        await give_order(memory.store, Order("AUTH_test", "bucket", 1))
+        replicas = {number: device.replica for number, device in memory.devices.items()}
+        await ContainerMover(
+            memory.store, memory.placement, replicas, Epochs(), fence, spend_nothing
+        ).run_once()
+        assert set(grants) == {None}
 
 
 async def test_leases_keep_no_more_directories_than_the_cache(autojump_clock, worker, monkeypatch):
