@@ -19,9 +19,12 @@ PATH = Path("/run/leases")
 
 
 async def has_waited(run_out):
+    """Return whether a change waits. If it does, it must outlast a grant that begins just now."""
     started_s = trio.current_time()
     await run_out()
-    return trio.current_time() > started_s
+    waited_s = trio.current_time() - started_s
+    assert waited_s in (0, pytest.approx(GRANT_S))
+    return waited_s > 0
 
 
 @pytest.mark.parametrize("start_s", [0, TICK_S - 0.001, TICK_S * lease_notice.CELLS - 0.001])

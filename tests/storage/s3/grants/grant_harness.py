@@ -1,7 +1,8 @@
 """A worker in memory whose requests are counted as served when a grant covers them."""
 
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, contextmanager
 from pathlib import Path
+from unittest.mock import patch
 
 import trio
 
@@ -79,6 +80,20 @@ class Worker:
             grants.append(await self.read(client, *names, **options))
             await trio.sleep(pause_s)
         return grants
+
+
+@contextmanager
+def stalled_renewals():
+    """Hold renewals back. Otherwise one notices a change, and ends its grants early."""
+    read_basis, is_over = GrantRules.read_basis, trio.Event()
+
+    async def read_late(rules, client):
+        await is_over.wait()
+        return await read_basis(rules, client)
+
+    with patch.object(GrantRules, "read_basis", read_late):
+        yield
+    is_over.set()
 
 
 @asynccontextmanager

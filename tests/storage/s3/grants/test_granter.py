@@ -21,7 +21,7 @@ from storage.s3.grants.rules import GrantRules
 from storage.s3.iam.principals import session_of_key
 from storage.s3.iam.tokens import SIGNER
 from storage.s3.settings import S3Settings
-from tests.storage.s3.grants.grant_harness import open_worker
+from tests.storage.s3.grants.grant_harness import open_worker, stalled_renewals
 from tests.storage.s3.iam.iam_harness import (
     SessionClient,
     advance,
@@ -123,7 +123,8 @@ async def test_a_change_is_acknowledged_only_after_its_grants_have_ended(
     async with open_worker(devices=replicas, replicas=replicas) as worker:
         client, revoke = await prepare(change, worker.s3)
         assert (await worker.read_often(client, count=8))[-1]
-        await revoke()
+        with stalled_renewals():
+            await revoke()
         assert worker.table.find(client.access_key, "bucket", "a/x") is None
         assert (await client.request("GET", "/bucket/a/x")).status in (403, 404)
         assert not any(await worker.read_often(client, count=6))
@@ -135,10 +136,11 @@ async def test_a_repeated_change_waits_although_the_first_one_was_cut_off(
 ):
     client, revoke = await prepare(change, worker.s3)
     assert (await worker.read_often(client, count=8))[-1]
-    with trio.move_on_after(0.01) as scope:
+    with stalled_renewals():
+        with trio.move_on_after(0.01) as scope:
+            await revoke()
+        assert scope.cancelled_caught
         await revoke()
-    assert scope.cancelled_caught
-    await revoke()
     assert worker.table.find(client.access_key, "bucket", "a/x") is None
 
 

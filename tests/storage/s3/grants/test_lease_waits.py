@@ -15,7 +15,7 @@ from storage.proxy.agreement.leases import GRANT_S, LEASE_S
 from storage.s3.grants.rules import GrantRules
 from storage.s3.iam import store as directory_store
 from tests.storage.proxy.moving_env import spend_nothing
-from tests.storage.s3.grants.grant_harness import open_worker
+from tests.storage.s3.grants.grant_harness import open_worker, stalled_renewals
 from tests.storage.s3.iam.iam_harness import IamFault, iam_of, make_user, policy
 
 READ = policy("Allow", "s3:GetObject", "arn:aws:s3:::bucket/*")
@@ -92,7 +92,24 @@ async def test_only_a_change_of_a_bucket_waits_longer_than_a_lease(autojump_cloc
             assert trio.current_time() - started_s == pytest.approx(wait_s, abs=LEASE_S / 2)
 
 
-async def test_a_move_to_another_storage_policy_waits_for_grants(autojump_clock, monkeypatch):
+@pytest.mark.parametrize("replicas", [1, 3])
+async def test_a_bucket_is_created_again_only_after_the_grants_of_the_deleted_one(
+    autojump_clock, replicas
+):
+    async with open_worker(devices=replicas, replicas=replicas) as worker:
+        store, owner = worker.s3.memory.store, worker.s3.clients["test:tester"]
+        assert (await worker.read_often(owner, count=8))[-1]
+        with stalled_renewals():
+            for name in ("a/x", "b/x"):
+                await owner.call("DeleteObject", Bucket="bucket", Key=name)
+            with trio.move_on_after(0.01) as scope:
+                await store.delete_container("AUTH_test", "bucket")
+            assert scope.cancelled_caught
+            assert await store.create_container("AUTH_test", "bucket", {})
+        assert worker.table.find(owner.access_key, "bucket", "a/x") is None
+
+
+async def test_a_move_to_another_storage_policy_waits_for_grants(autojump_clock):
     async with open_worker(policies=("old=1,default", "new=1")) as worker:
         memory, owner, grants = worker.s3.memory, worker.s3.clients["test:tester"], []
 
@@ -100,13 +117,12 @@ async def test_a_move_to_another_storage_policy_waits_for_grants(autojump_clock,
             grants.append(worker.table.find(owner.access_key, "bucket", "a/x"))
 
         assert (await worker.read_often(owner))[-1]
-        # A renewal would notice the move, and remove the grant before it expires.
-        monkeypatch.setattr(GrantRules, "read_basis", lambda *_: trio.sleep_forever())
-        await give_order(memory.store, Order("AUTH_test", "bucket", 1))
         replicas = {number: device.replica for number, device in memory.devices.items()}
-        await ContainerMover(
-            memory.store, memory.placement, replicas, Epochs(), fence, spend_nothing
-        ).run_once()
+        with stalled_renewals():
+            await give_order(memory.store, Order("AUTH_test", "bucket", 1))
+            await ContainerMover(
+                memory.store, memory.placement, replicas, Epochs(), fence, spend_nothing
+            ).run_once()
         assert set(grants) == {None}
 
 
