@@ -92,7 +92,10 @@ def test_requests_under_way_are_finished(cloud: RunningCloud, sign: signal.Signa
     login = log_in(cloud)
     with SwiftClient(cloud, login) as upload, SwiftClient(cloud, login) as idle:
         assert idle.put("/c").status == 201
-        upload.begin("PUT", "/c/o", {"Content-Length": str(2 * len(HALF))})
+        headers = {"Content-Length": str(2 * len(HALF)), "Expect": "100-continue"}
+        upload.begin("PUT", "/c/o", headers)
+        # A connection that still waits in the kernel's queue is reset when the listener closes.
+        assert upload.connect().sock.recv(12, socket.MSG_PEEK) == b"HTTP/1.1 100"
         upload.send(HALF)
         cloud.signal(sign)
         wait_for(lambda: refuses_connections(cloud.port))
