@@ -56,7 +56,8 @@ def check_json(data: bytes | str, what: str = "The body") -> None:
     if (b"N" in marks and b"NaN" in encoded) or (b"I" in marks and b"Infinity" in encoded):
         raise InvalidError(f"{what} is not valid JSON: it contains NaN or Infinity.")
     # Closing brackets beyond the opening ones are a syntax error, at which parsers stop.
-    steps = marks.translate(_STEPS, b",NI")
+    # A step out and in again does not change the depth, and long lists consist of those.
+    steps = marks.translate(_STEPS, b",NI").replace(b"\xff\x01", b"")
     if len(steps) > DEPTH_MAX and max(accumulate(array("b", steps))) > DEPTH_MAX:
         raise InvalidError(f"{what} is nested more than {DEPTH_MAX} levels deep.")
 
