@@ -29,6 +29,8 @@ _MOUNTS = """
     for name in null zero urandom; do
         touch root/dev/$name; mount --bind /dev/$name root/dev/$name
     done
+    mkdir -m 1777 root/dev/shm
+    [ ! -d tmp ] || mount --bind tmp root/tmp
     mount --rbind -o ro /sys root/sys; mount -t proc proc root/proc
     exec "$@"
 """

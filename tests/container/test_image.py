@@ -6,7 +6,8 @@ import pytest
 import requests
 import trustme
 
-from tests.container.servers import PASSWORD, ROOT_KEY, USER, Image, Minio, wait_for
+from tests.container.servers import PASSWORD, ROOT_KEY, URL, USER, Image, Minio, wait_for
+from tests.container.test_setups import POLICY, check_confined, client
 from tests.dashboard.walking import Walk, chromium
 
 pytestmark = [pytest.mark.long, pytest.mark.sandbox]
@@ -74,6 +75,38 @@ def test_https_on_another_port(image):
     with image.running("server", "/data", "--address=:9443", "--certs-dir=/data", url=None):
         wait_for((folder / ".atoll").exists)
         image.execute("mc ready local && curl -fk https://127.0.0.1:9443/minio/health/live")
+
+
+def test_the_command_of_minios_chart(image):
+    (image.folder / "data" / "certs").mkdir()  # the chart names it even without TLS
+    flags = "-S /data/certs/ --address :9000 --console-address :9001"
+    image.config = {**image.config, "Entrypoint": ["/bin/sh", "-ce"]}
+    with image.running(f"/usr/bin/docker-entrypoint.sh minio server /data {flags}"):
+        image.client("mc mb store/ledgers")
+
+
+@pytest.mark.parametrize("uid", [0, 12345])
+def test_an_init_script_runs_in_the_servers_container(image, uid):
+    image.uid = uid
+    (image.folder / "tmp").mkdir()  # mc keeps its aliases there
+    (image.folder / "tmp").chmod(0o1777)
+    with image.running(*image.config["Cmd"]):
+        script = f"""
+            mc alias set s {URL} {USER} {PASSWORD}
+            mc mb --ignore-existing s/uploads s/assets
+            mc anonymous set download s/assets
+            echo '{POLICY}' > /tmp/policy.json
+            mc admin user add s web web-secret
+            mc admin policy create s uploads /tmp/policy.json
+            mc admin policy attach s uploads --user web
+            atoll bucket set uploads --keep-deleted 7d
+            mc ls s
+        """
+        assert image.execute(script * 2).split()[-1] == "uploads/"
+        check_confined(client("web", "web-secret"))
+        assert requests.get(f"{URL}/assets", timeout=60).ok
+        assert requests.get(f"{URL}/uploads", timeout=60).status_code == 403
+        assert "Keep deleted  7d" in image.execute("atoll bucket show uploads")
 
 
 def test_refusals(image, tmp_path, capfd):
