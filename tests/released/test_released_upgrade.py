@@ -3,9 +3,12 @@
 import json
 import re
 import shutil
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
+import requests
+from botocore.exceptions import ClientError
 
 from atoll.cluster import read_cluster
 from atoll.releases import RELEASES
@@ -17,6 +20,7 @@ from tests.cloud.running_cloud import ATOLL, RunningCloud, wait_for
 from tests.cloud.swift_client import SwiftClient, log_in
 from tests.cluster.test_cluster_joining import FLAGS, PATIENCE_S, free_address
 from tests.cluster.writing import Writing
+from tests.distinct import distinct_bytes
 from tests.released import stored
 from tests.released.test_released_builds import BUILDS, POLICIES
 from tests.tiers import needs
@@ -253,3 +257,44 @@ def test_a_rolling_upgrade_is_finished(nodes, release):
     check_cannot_start(two, release, FLAGS)
     for writing in written:
         writing.check(one)
+
+
+def test_buckets_are_restored_and_shared_during_an_upgrade(nodes):
+    one, two, three, _ = nodes
+    for node in nodes:
+        node.program = PROGRAMS["0.4.0"]
+    join = found(one)
+    for node in (two, three):
+        run(node, *join, "--address", free_address())
+        node.start(*FLAGS)
+    wait_for(lambda: is_whole(one), PATIENCE_S)
+    switch(one, ATOLL, (*FLAGS, "--set", "s3.minio_compatibility=true"))
+    new, old = stored.client(one, "s3"), stored.client(two, "s3")
+
+    def contents(s3):
+        names = [entry["Key"] for entry in s3.list_objects_v2(Bucket="undo")["Contents"]]
+        return {name: s3.get_object(Bucket="undo", Key=name)["Body"].read() for name in names}
+
+    run(one, "bucket", "create", "undo", "--keep-deleted", "7d", "--access", "upload")
+    original = {str(n): distinct_bytes(40_000 * n, seed=n) for n in range(6)}
+    for name, body in original.items():
+        old.put_object(Bucket="undo", Key=name, Body=body)
+    original["anonymous"] = b"from anybody"
+    url = f"http://127.0.0.1:{one.port}/undo/anonymous"
+    assert requests.put(url, original["anonymous"], timeout=60).ok
+    time = datetime.now(UTC).isoformat()
+    old.delete_object(Bucket="undo", Key="2")
+    old.put_object(Bucket="undo", Key="3", Body=b"overwritten")
+    run(one, "bucket", "restore", "undo", "--to", time, "--yes")
+    assert contents(new) == contents(old) == original
+
+    rule = {"Filter": {}, "Status": "Enabled"}
+    rule["NoncurrentVersionExpiration"] = {"NewerNoncurrentVersions": 3}
+    keep_newest = {"Bucket": "undo", "LifecycleConfiguration": {"Rules": [rule]}}
+    with pytest.raises(ClientError, match=r"Atoll 0\.5\.0"):
+        new.put_bucket_lifecycle_configuration(**keep_newest)
+    for node in (two, three):
+        switch(node, ATOLL)
+    finish(one)
+    new.put_bucket_lifecycle_configuration(**keep_newest)
+    assert contents(stored.client(three, "s3")) == original
