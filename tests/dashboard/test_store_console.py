@@ -8,7 +8,9 @@ import pytest
 from atoll.aws.xml import document, parse
 from dashboard.events import describe
 from dashboard.pages.objects.notifications import describe_notification
+from dashboard.store.s3 import Bucket
 from dashboard.store.swift import Account
+from storage.s3.bucket_details import MAJORITY
 from tests.dashboard.dashboard_cloud import ALL_BUT_THE_STORE, dashboard_cloud
 from tests.dashboard.test_guards import MARKUP, check
 from tests.dashboard.test_object_pages import status_of
@@ -53,7 +55,15 @@ def test_events_name_their_subject_and_author(operation, target, user_name, expe
     assert f"{event.action}|{event.subject}|{event.author}" == expected
 
 
-async def test_one_switch_keeps_deleted_objects_and_they_are_restored(small):
+async def test_one_switch_keeps_deleted_objects_and_they_are_restored(small, monkeypatch):
+    listings, send = [], Bucket.send
+
+    async def note_listings(client, method, name, key, query, headers, body):
+        if "versions" in query:
+            listings.append((query["prefix"], MAJORITY in headers))
+        return await send(client, method, name, key, query, headers, body)
+
+    monkeypatch.setattr(Bucket, "send", note_listings)
     bucket = await (await small.signed_in()).submit("objects", do="create", name="photos")
     await bucket.upload({name: f"old {name}".encode() for name in ("a", "d/1", "d/2", "d/e/3")})
     settings = await (await bucket.follow("Settings")).press("Keep deleted objects")
@@ -66,6 +76,7 @@ async def test_one_switch_keeps_deleted_objects_and_they_are_restored(small):
     (await deleted.press("Restore", "a")).says("Restored 1 object")
     (await deleted.press("Restore", "a", status=422)).says("a was not restored. It is not deleted")
     (await (await deleted.press("Restore", "d")).press("Restore d/")).says("Restored 2 objects")
+    assert ("d/", True) in listings, "a stale listing would omit deleted objects"
     for content in ("old a", "old d/1", "new d/2", "old d/e/3"):
         download = await bucket.browser.get(f"objects/photos/download?name={content[4:]}")
         assert download.html == content

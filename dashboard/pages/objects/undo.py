@@ -81,7 +81,7 @@ async def restore_version(context: PageContext, key: str, version_id: str) -> No
             raise HttpError(409, f"Enable versioning of {client.name} to restore its objects.")
         await context.objects.restore_version(client.name, key, version_id)
         return
-    bucket, current = _bucket(context), None
+    bucket, current = _bucket(context).consistent(), None
     with _as_http_errors():
         async with aclosing(bucket.versions(key)) as listing:
             async for version in listing:
@@ -120,7 +120,7 @@ async def restore_selected(context: PageContext) -> View | str:
 
 async def _restore_folder(context: PageContext, folder: str) -> int:
     restored, key, is_pending = 0, "", False
-    async with aclosing(_bucket(context).versions(folder)) as listing:
+    async with aclosing(_bucket(context).consistent().versions(folder)) as listing:
         async for version in listing:
             if version.key != key:
                 key, is_pending = version.key, version.is_delete_marker
