@@ -113,6 +113,7 @@ class Restore:
             RemoteS3Error: the store is unavailable, or would refuse the other objects too. It is
                 a `StoppedError` if the request was for an object. What was done is reported first.
             NotVersionedError: versioning is not enabled.
+            OperatorError: a node of an older release has answered.
         """
         async with aclosing(self._batches(after)) as batches:
             async for batch in batches:

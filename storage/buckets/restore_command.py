@@ -153,7 +153,7 @@ async def _carry_out(restore: Restore, preview: _Tally, store_flags: Sequence[st
         result.counts[Action.NONE] = preview.unchanged_at_start
         try:
             await restore.run(result.add, is_preview=False, after=preview.unchanged_up_to)
-        except (RemoteS3Error, NotVersionedError) as error:
+        except (RemoteS3Error, NotVersionedError, OperatorError) as error:
             failure = _explain(error)
     click.echo(result.summary("restored", "deleted"))
     if failure:
@@ -161,7 +161,7 @@ async def _carry_out(restore: Restore, preview: _Tally, store_flags: Sequence[st
     return not (failure or result.counts[Action.SKIP])
 
 
-def _explain(error: RemoteS3Error | NotVersionedError) -> str:
+def _explain(error: RemoteS3Error | NotVersionedError | OperatorError) -> str:
     """Return why a restore stopped, and on a second line the remedy."""
     location = f" at {error.key}" if isinstance(error, StoppedError) else ""
     remedy = "Correct that"

@@ -10,6 +10,7 @@ from storage.buckets.keep_deleted import keep_deleted, read_protection
 from storage.model.quotas import CONTAINER_BYTES
 from storage.proxy.registers.reachable import for_reader
 from storage.proxy.registers.writes import Writes
+from storage.s3.bucket_details import DETAILS
 from storage.s3.objects import keep_alive
 from tests.storage.buckets.accident import CHANGES, PLACE, before_accident, contents
 from tests.storage.buckets.test_restore import version_ids
@@ -175,6 +176,39 @@ async def test_a_listed_delete_marker_of_a_failed_deletion_is_not_believed(monke
         with pytest.raises(RemoteS3Error, match="NoSuchKey"):
             await accident.bucket.request("GET", "new")
         assert await contents(accident.bucket) == accident.expected
+
+
+async def test_a_listed_delete_marker_that_no_read_finds_is_reported():
+    async with before_accident() as (_, accident):
+        await accident.put("new", 300, "new")
+        await accident.bucket.request("DELETE", "new")
+        send = accident.send
+
+        async def miss_marker(method, *request):
+            answer = await send(method, *request)
+            return answer._replace(status=404) if method == "HEAD" else answer
+
+        accident.send = miss_marker
+        result = await accident.restore()
+        assert not result.is_complete
+        assert "new  It is listed as deleted, but that deletion has not finished" in result.output
+
+
+async def test_a_node_of_an_older_release_answers_after_the_first_changes(monkeypatch):
+    monkeypatch.setattr(restore_module, "BATCH_SIZE", 2)
+    async with before_accident() as (_, accident):
+        await accident.happen()
+        send = accident.send
+
+        async def ignore_details(method, bucket, key, query, headers, body):
+            known = {name: text for name, text in headers.items() if name != DETAILS}
+            return await send(method, bucket, key, query, known, body)
+
+        async def switch_nodes():  # as a load balancer may
+            accident.send = ignore_details
+
+        accident.at_write(0, switch_nodes)
+        await check_stopped(accident, await accident.restore(), "1 restored", "0.5.0 or later")
 
 
 @pytest.mark.sample(write=[0])
