@@ -45,7 +45,7 @@ from storage.simulation.workload import Client
 from storage.writer.compaction import BUSY_LEVEL
 from storage.writer.conversion import is_converted
 from storage.writer.leftovers import Leftovers
-from storage.writer.pack_upkeep import RETRY_S
+from storage.writer.pack_upkeep import RETRY_S_MAX
 
 SETTLE_S = WRITE_DEADLINE_S + WITHDRAWAL_S
 """After this time, every write that was in progress has ended."""
@@ -158,7 +158,7 @@ class Quiet:
 
     async def _wait_for_packs(self) -> None:
         """Check that all devices end up converted and compacted."""
-        for _ in range(int(RETRY_S) + HEAL_S_MAX):
+        for _ in range(int(RETRY_S_MAX) + HEAL_S_MAX):
             if not (busy := [one for one in self._cluster.devices if self._has_pack_work(one)]):
                 return
             await trio.sleep(1)

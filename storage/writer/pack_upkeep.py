@@ -30,7 +30,9 @@ QUIET_S: Final = 3.0
 """Compaction during a mass deletion would copy what is about to be deleted."""
 WAITING_RATIO_MIN: Final = 2 * FREE_RATIO_MIN
 """With less space available, waiting for deletions to end could make the device nearly full."""
-RETRY_S: Final = 60.0
+RETRY_S_MIN: Final = 2.0
+RETRY_S_MAX: Final = 60.0
+"""The pause before a retry doubles up to this, for as long as work stays blocked."""
 PAUSES: Final = 3
 BUSY_PAUSES: Final = 6
 """A pause lasts `PAUSES` times as long as the step before it, plus these if clients write."""
@@ -54,6 +56,7 @@ class PackUpkeep:
         self._removals = 0
         self._quiet_at = -math.inf
         self._retry_at = math.inf
+        self._retry_s = RETRY_S_MIN
         self._is_blocked = False
         self._is_urgent = False
 
@@ -78,6 +81,7 @@ class PackUpkeep:
             appender.is_active = appender.is_active or self._is_active()
             if trio.current_time() >= self._retry_at:
                 handled, self._retry_at = None, math.inf
+                self._retry_s = min(2 * self._retry_s, RETRY_S_MAX)
                 await self._service.between_batches(writer.retry_upkeep)
             if appender.sizes and commits == writer.commits:  # no write has done it for us
                 await self._service.between_batches(writer.flush)
@@ -87,6 +91,8 @@ class PackUpkeep:
                 await self._work()
             if writer.has_orphans:  # not at once: it may be compaction whose writes fail
                 self._retry_later()
+            if self._retry_at == math.inf:
+                self._retry_s = RETRY_S_MIN
             commits = writer.commits if appender.sizes else -1
             await rest(INTERVAL_S)
 
@@ -114,7 +120,7 @@ class PackUpkeep:
             self._retry_later()
 
     def _retry_later(self) -> None:
-        self._retry_at = min(self._retry_at, trio.current_time() + RETRY_S)
+        self._retry_at = min(self._retry_at, trio.current_time() + self._retry_s)
 
     def _step(self, level: int) -> bool:
         """Return whether there was work that could be done. Blocks."""

@@ -2,7 +2,7 @@
 
 import random
 from contextlib import closing, suppress
-from itertools import count
+from itertools import count, pairwise
 from pathlib import Path
 
 import pytest
@@ -35,7 +35,7 @@ from storage.model.object import RECORD_VERSION, Location, ObjectRecord, State, 
 from storage.model.timestamp import at_milliseconds
 from storage.writer.compaction import QUIET_LEVEL
 from storage.writer.conversion import convert_some, is_converted
-from storage.writer.pack_upkeep import RETRY_S, PackUpkeep
+from storage.writer.pack_upkeep import RETRY_S_MAX, RETRY_S_MIN, PackUpkeep
 from storage.writer.service import DiskService
 from storage.writer.writer import Writer
 
@@ -407,9 +407,33 @@ async def test_garbage_that_no_deletion_caused_is_compacted(autojump_clock, caus
             device.disk.before = lambda *_: None
         else:
             assert device.accepts(fragment(0))
-        await trio.sleep(RETRY_S + 10)
+        await trio.sleep(RETRY_S_MIN + 10)
         device.check_accounts(1)
         assert not device.writer.has_orphans
+        nursery.cancel_scope.cancel()
+
+
+async def test_failed_compaction_is_retried_soon_and_then_less_often(autojump_clock, monkeypatch):
+    device, attempts_s, is_broken = Device(), [], True
+
+    def step(level):
+        attempts_s.append(trio.current_time())
+        if is_broken:
+            raise DiskError("write", Path("pack"), "I/O error")
+        return False
+
+    monkeypatch.setattr(device.writer.compaction, "step", step)
+    service = DiskService(device.writer, simulated_world(0))
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(PackUpkeep(device.index, device.writer, service, lambda: True).run)
+        await trio.sleep(3 * RETRY_S_MAX + 10)
+        assert [round(b - a) for a, b in pairwise(attempts_s)] == [2, 4, 8, 16, 32, 60, 60]
+        is_broken = False
+        await trio.sleep(RETRY_S_MAX)
+        attempts_s, is_broken = [], True
+        device.writer.queuings += 1
+        await trio.sleep(2 * RETRY_S_MIN)
+        assert len(attempts_s) == 2
         nursery.cancel_scope.cancel()
 
 
