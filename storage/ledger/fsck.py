@@ -124,7 +124,7 @@ class Fsck:
         reads_payloads: whether to read payloads, or only to check that they exist.
         others: devices of other nodes, by number; they are asked for their entries.
         pause: is called before a range that seems short is counted again. In a running cloud, the
-            cause may be a write that is not complete yet.
+            cause may be a write that is not complete yet. Without it, each range is counted once.
         on_progress: is called with a ring's name and the fraction of it that has been counted.
     """
 
@@ -136,7 +136,7 @@ class Fsck:
         *,
         reads_payloads: bool = True,
         others: Mapping[int, Elsewhere] | None = None,
-        pause: Callable[[], None] = lambda: None,
+        pause: Callable[[], None] | None = None,
         on_progress: Callable[[str, float], None] = lambda _ring, _done: None,
     ) -> None:
         self._placement = placement
@@ -169,8 +169,8 @@ class Fsck:
         number = self._next_range(table, prefix, 0)
         while number is not None:
             self._on_progress(name, number / (1 << _RANGE_BITS))
-            for look in range(LOOKS_MAX):
-                if look:
+            for look in range(LOOKS_MAX if self._pause else 1):
+                if look and self._pause:
                     self._pause()
                 self._damages = []
                 if prefix:
