@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable
-from itertools import chain
+from itertools import chain, islice
 from typing import TypeVar
 
 import trio
@@ -43,8 +43,12 @@ async def work_off(jobs: Iterable[T], work: Callable[[T], Awaitable[None]], work
             if failures:
                 return
 
+    first_jobs = list(islice(left, workers))
+    if not first_jobs:  # as in most rounds of an idle keeper
+        await trio.lowlevel.checkpoint()
+        return
     async with trio.open_nursery() as nursery:
-        for _, job in zip(range(workers), left, strict=False):
+        for job in first_jobs:
             nursery.start_soon(work_on, job)
     if failures:
         raise failures[0]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from contextlib import nullcontext
 
 import trio
 
@@ -40,29 +41,24 @@ class Rounds:
             is_long: the round itself registers its requests with the epochs. Otherwise it is one
                 request, which new rings interrupt, so the next round must be able to continue it.
         """
+        follower, scope = self._node.follower, trio.CancelScope()
 
-        async def attempt() -> None:
-            with isolate(WHOLE_DUTY):  # an interrupted round neither fails nor succeeds
-                await once()
+        async def interrupt(changed: trio.Event) -> None:
+            """Cancel a round soon after the rings change, because their next step waits for it."""
+            while True:
+                await changed.wait()
+                changed = follower.changed
+                scope.deadline = min(scope.deadline, trio.current_time() + ROUND_GRACE_S)
 
         set_round_interval(interval_s)
-        while True:
-            await (attempt() if is_long else self._run_as_request(attempt))
-            unpaid, self.unpaid = self.unpaid, 0
-            await self._budget.spend(0, unpaid)
-            await rest(interval_s)
-
-    async def _run_as_request(self, once: Work) -> None:
-        """Run a round; cancel it soon after the rings change, because their next step waits."""
-        changed = self._node.follower.changed
-
-        async def interrupt(scope: trio.CancelScope) -> None:
-            await changed.wait()
-            await trio.sleep(ROUND_GRACE_S)
-            scope.cancel()
-
-        with self._node.epochs.request():
-            async with together() as nursery:
-                nursery.start_soon(interrupt, nursery.cancel_scope)
-                await once()
-                nursery.cancel_scope.cancel()
+        request = nullcontext if is_long else self._node.epochs.request
+        async with together() as nursery:
+            if not is_long:  # one task for all rounds, because it costs more than an idle round
+                nursery.start_soon(interrupt, follower.changed)
+            while True:
+                # An interrupted round neither fails nor succeeds.
+                with request(), trio.CancelScope() as scope, isolate(WHOLE_DUTY):
+                    await once()
+                unpaid, self.unpaid = self.unpaid, 0
+                await self._budget.spend(0, unpaid)
+                await rest(interval_s)

@@ -218,6 +218,7 @@ class Quotas:
         self._usages = usages
         self._deadline_s = context.settings.request_deadline_s
         self._leases: dict[Scope, QuotaLease] = {}
+        self._idle = trio.lowlevel.ParkingLot()
 
     async def charge(
         self, container: ContainerRecord, size_bytes: int | None, *, is_transition: bool = False
@@ -299,6 +300,7 @@ class Quotas:
         if lease is None:
             lease = QuotaLease(self._world, self._ledgers, self._usages, scope, self._deadline_s)
             self._leases[scope] = lease
+            self._idle.unpark_all()
         found.append(_Limited(scope, limit, counts_objects, lease))
 
     # giving back
@@ -307,6 +309,8 @@ class Quotas:
         """Give back unused amounts, for ever. When cancelled, give back all that is possible."""
         try:
             while True:
+                if not self._leases:
+                    await self._idle.park()
                 await rest(_ROUND_INTERVAL_S)
                 await self.tidy()
         finally:
