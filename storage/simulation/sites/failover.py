@@ -51,6 +51,11 @@ class Failover(WithSecondCluster, Procedure):
         if run.draws("the main cluster follows", 0.5):
             self._primary, self._standby = self._standby, self._primary
 
+    @staticmethod
+    def restores(run: RunContext) -> bool:
+        """Return whether the run's event is a restore from an old copy."""
+        return run.draws("a restore", 0.5)
+
     async def set_up(self) -> None:
         """Pair the sites."""
         self._start_second()
@@ -60,7 +65,7 @@ class Failover(WithSecondCluster, Procedure):
 
     async def perform(self) -> None:
         """Go through the event, and then give up the second site."""
-        if self._run.draws("a restore", 0.5):
+        if self.restores(self._run):
             is_primary = self._primary is self._second
             event = self._restore_primary if is_primary else self._restore_standby
         else:

@@ -22,11 +22,14 @@ from storage.model.timestamp import Timestamp
 from storage.placement.rings import write_rings
 from storage.placement.rings_file import Stage
 from storage.proxy.engine import Attributes, BytesBody
-from storage.simulation import cli, sweep
+from storage.simulation import cli, run, sweep
+from storage.simulation.activity import RunContext
+from storage.simulation.buckets.activity import Buckets, draw_workloads
+from storage.simulation.buckets.successors import RecreatedBuckets
 from storage.simulation.checker import Checker, ViolationError, payload_bytes
 from storage.simulation.cluster import HOUR_S, SHAPES, Cluster
 from storage.simulation.doors.exchange import ACCOUNT
-from storage.simulation.faults import DATA, PACK_KINDS, FaultInjector
+from storage.simulation.faults import DATA, PACK_KINDS, STANDBY_RESTORED, FaultInjector
 from storage.simulation.operators import Operators
 from storage.simulation.patches import Patch, PlantedError
 from storage.simulation.planted import BUGS, planted
@@ -34,6 +37,8 @@ from storage.simulation.quiet import SETTLE_S, Quiet
 from storage.simulation.run import STANDBY_EVERY, Report, simulate
 from storage.simulation.scenarios import CHURN
 from storage.simulation.seeded import run_seeded
+from storage.simulation.sites.failover import Failover
+from storage.simulation.sites.standby import Standby
 from storage.simulation.slowness import Slowness
 
 STEPS = 100
@@ -120,7 +125,7 @@ def test_one_seed_one_run() -> None:
         text=True,
         check=True,
     )
-    traces = [report_of(*run).trace for run in REPEATED]
+    traces = [report_of(*options).trace for options in REPEATED]
     assert done.stdout.split() == traces
     assert len(set(traces)) == len(REPEATED)
 
@@ -287,12 +292,42 @@ def test_a_scenario_passes_without_its_bug(bug: str) -> None:
     assert not report_without(bug).violation
 
 
+class SkippedError(Exception):
+    """The seed lacks the activity that a bug needs."""
+
+
+def recreates_buckets(context: RunContext) -> bool:
+    return Buckets.is_wanted(context) and RecreatedBuckets in draw_workloads(context)
+
+
+def restores_a_site(context: RunContext) -> bool:
+    if Standby.is_wanted(context):
+        return STANDBY_RESTORED in context.cluster.faults.kinds
+    return Failover.is_wanted(context) and Failover.restores(context)
+
+
+NEEDS = {"purged-successor": recreates_buckets, "unnoticed-restore": restores_a_site}
+"""Seeds without these are not started, to save time. They count as runs that found nothing."""
+
+
 @pytest.mark.long
-@pytest.mark.parametrize("bug", ["overtaken-mover", "hasty-reaper", "trusted-clock"])
+@pytest.mark.parametrize("bug", ["overtaken-mover", "hasty-reaper", "trusted-clock", *NEEDS])
 def test_a_former_loss_of_data_is_found_without_its_scenario(bug: str) -> None:
-    seeds = range(UNPREPARED_SEEDS_MAX)
-    with replace(BUGS[bug], scenario=()).planted():
-        seed = next(seed for seed in seeds if simulate(seed, STEPS).violation)
+    def draw_or_skip(real, context):
+        if bug in NEEDS and not NEEDS[bug](context):
+            raise SkippedError
+        return real(context)
+
+    def finds_it(seed: int) -> bool:
+        try:
+            return bool(simulate(seed, STEPS).violation)
+        except SkippedError:
+            return False
+
+    skipping = Patch(run, "draw_activities", draw_or_skip)
+    with replace(BUGS[bug], scenario=()).planted(), skipping.applied():
+        seed = next(filter(finds_it, range(UNPREPARED_SEEDS_MAX)), None)
+    assert seed is not None
     check(seed)
 
 
