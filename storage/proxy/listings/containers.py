@@ -406,7 +406,7 @@ class Containers:
         if len(found) < len(numbers):
             return False
         rows = [row for row in found.values() if row is not None]
-        if any(row.timestamp > timestamp for row in rows):
+        if not rows or any(row.timestamp > timestamp for row in rows):
             return True
         if any(row.timestamp != timestamp for row in rows):
             return False

@@ -175,7 +175,7 @@ class Deletions:
         if len(found) < len(name.voters):
             return False
         records = [record for record in found.values() if record is not None]
-        if any(record.changed > changed for record in records):
+        if not records or any(record.changed > changed for record in records):
             return True
         if any(record.changed != changed for record in records):
             return False

@@ -9,11 +9,12 @@ import pytest
 from storage.duties.copying import copy_record
 from storage.duties.duty import free_duty
 from storage.model.listing import Query
-from storage.model.mutation import WithdrawRow
+from storage.model.mutation import ForgetObject, ForgetRow, WithdrawRow
 from storage.model.object import NULL_VERSION, object_prefix
 from storage.model.sums import SUBRANGE_BITS
 from storage.model.version_rows import VersionQuery
 from storage.placement.voters import Placement, Way
+from storage.proxy.agreement.voters import Voters
 from storage.proxy.engine import Versioning
 from storage.reaper.due import settle_due
 from storage.replica import reads
@@ -114,6 +115,22 @@ async def test_tombstones_wait_for_the_last_newcomer(autojump_clock, power):
         report = await reclaim(env)
         assert report.postponed
         assert not report.reclaimed
+
+
+async def test_only_the_first_replica_of_a_tombstone_has_it_forgotten(autojump_clock, monkeypatch):
+    sent, write = [], Voters.write
+
+    def record(voters, groups, *arguments, **options):
+        sent.extend((number, change) for number, group in groups.items() for change in group)
+        return write(voters, groups, *arguments, **options)
+
+    async with memory_store(devices=3, replicas=3) as env:
+        await create(env)
+        await delete(env)
+        monkeypatch.setattr(Voters, "write", record)
+        assert not (await reclaim(env)).postponed
+        assert {type(change) for _, change in sent} == {ForgetObject, ForgetRow}
+        assert len(sent) == len(set(sent))
 
 
 async def hand_on(env, meanwhile=None):
