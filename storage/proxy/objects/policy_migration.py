@@ -24,7 +24,7 @@ from storage.model.errors import (
     PayloadLostError,
     UnavailableError,
 )
-from storage.model.mutation import Authority, Mutation, PutObject
+from storage.model.mutation import Authority, Mutation, PutObject, Status
 from storage.model.object import (
     FRAGMENTS,
     PAYLOAD,
@@ -130,6 +130,8 @@ class NameMigration:
                         lost.add(record.write_id)
             except ObjectMissingError:
                 continue  # the object was replaced while it was copied
+            except OutvotedError:
+                await self._ballots.pause(attempt, began)
         raise UnavailableError(f"{object_name}: too many writers at once")
 
     async def carry_if_new(self, container: ContainerRecord, object_name: str) -> None:
@@ -250,6 +252,8 @@ class NameMigration:
         }
         votes = await self._voters.write(groups, Tally(groups, majority(len(name.voters))))
         if votes.verdict is not Verdict.ENOUGH:
+            if votes.refusal is Status.STALE:
+                raise OutvotedError(f"{record.name}: another process has stored a newer copy")
             raise UnavailableError(f"{record.name}: too few devices took a copy")
 
 

@@ -5,7 +5,6 @@ import trio
 
 from storage.buckets import restore as restore_module
 from storage.buckets.keep_deleted import set_versioning
-from storage.fleet.move_orders import Order, give_order
 from storage.model.container import Stage
 from storage.model.shards import shard_map
 from tests.storage.buckets.accident import (
@@ -167,15 +166,10 @@ async def test_a_move_runs_beside_the_restore(write):
                     copying.set()
 
             async def start():
-                await give_order(s3.memory.store, Order(*PLACE, 1))
-                nursery.start_soon(MovingBucket(s3.memory, at).mover().run_once)
+                nursery.start_soon(MovingBucket(s3.memory, at).move_whole)
                 await copying.wait()
 
             accident.at_write(write, start)
             result = await accident.restore()
         assert result.is_complete, result.output
-        await accident.check()
-        # A pass that loses a race for a name leaves it to the next one.
-        await MovingBucket(s3.memory).mover().run_once()
-        assert (await s3.memory.store.container(*PLACE)).policy == 1
         await accident.check()

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+import trio
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -99,5 +100,31 @@ def test_a_name_arrives_as_it_was(steps: list[tuple[str, Any, int]]) -> None:
                     assert await env.get("o", record.version_id) == distinct_bytes(
                         record.size_bytes
                     )
+
+    run_seeded(1, main)
+
+
+def test_two_processes_carry_a_name_at_once() -> None:
+    """Such as the keeper, and a worker with a client's PUT. Devices refuse the older copy."""
+
+    async def main() -> None:
+        async with moving() as env:
+            await env.store.containers.move(await env.container(), Move(Stage.SOON, 2))
+            container, body = await env.container(), distinct_bytes(3000)
+            await env.store.put_object(container, "o", PLAIN, BytesBody(body))
+            migration, second_is_done = env.store.migration, trio.Event()
+
+            async def carry_again() -> None:
+                await migration.carry(container, "o")
+                second_is_done.set()
+
+            async def let_it_overtake(_size_bytes: int) -> None:
+                if not nursery.child_tasks:
+                    nursery.start_soon(carry_again)
+                await second_is_done.wait()
+
+            async with trio.open_nursery() as nursery:
+                await migration.carry(container, "o", let_it_overtake)
+            assert await env.get("o") == body
 
     run_seeded(1, main)
