@@ -13,7 +13,6 @@ from storage.processes.keeper import run_keeper
 from storage.processes.keeper_options import KeeperOptions
 from storage.processes.keeper_rounds import Work
 from storage.simulation.faults import FaultInjector
-from storage.simulation.scheduler import in_background
 
 NOT_SIMULATED = {
     "backup": "it reads volumes from the real disk; `atoll simulate --volumes` simulates backups",
@@ -22,8 +21,6 @@ NOT_SIMULATED = {
 """The jobs that do not run, each with the reason."""
 OPTIONAL_JOBS = ("audit-ages", "importer", "inventory", "ledger", "messenger", "mover", "roster")
 """To save CPU time, these run only if an activity needs them, and in some other seeds."""
-BACKGROUND_JOBS = ("importer", "inventory", "lifecycle", "messenger", "pauses", "reaper", "sweeper")
-"""A healing cluster waits for none of these, so they poll less often meanwhile."""
 BASIC_JOBS = ("rings", "commit-counts", "features")
 """These also run in the tests of single duties."""
 
@@ -40,7 +37,7 @@ async def keep(
     async def run_job(name: str, job: Work) -> None:
         is_selected = only is None or name in (*only, *BASIC_JOBS)
         if is_selected and name not in (*NOT_SIMULATED, *omitted):
-            await (in_background(job) if name in BACKGROUND_JOBS else job())
+            await job()
 
     options = KeeperOptions(
         _survive,

@@ -46,7 +46,6 @@ from storage.simulation.index import CachedIndex, create_index, open_index
 from storage.simulation.keeper import keep
 from storage.simulation.network import Host, Internet
 from storage.simulation.process import Process, ProcessDiedError
-from storage.simulation.scheduler import in_background
 from storage.writer import process as disk_process
 
 ENGINE, SWIFT, S3 = range(3)
@@ -168,7 +167,7 @@ class Worker:
         self._voices = node.store, SwiftDoor(app, node), S3Door(app, context.world.clock)
         nursery.start_soon(node.store.quotas.run)
         if address := self.machine.front_address:
-            nursery.start_soon(in_background, partial(doors.follow_site, trio.TASK_STATUS_IGNORED))
+            nursery.start_soon(doors.follow_site, trio.TASK_STATUS_IGNORED)
             nursery.start_soon(serve_http, app, await context.world.network.listen(address))
 
 

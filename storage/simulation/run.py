@@ -67,8 +67,6 @@ REPAIR_DAY_S = 40.0
 """With deaths or policy moves, a day's operations are spread over this time, to meet them."""
 STANDBY_DAY_S = 10.0
 """The same with a standby, which reports its progress twice a second."""
-HEALING_POLL_S = 3.0
-"""How often the jobs that a healing cluster does not wait for may poll."""
 FRAMES = 8
 """How many stack frames are reported for an unexpected error."""
 
@@ -311,15 +309,6 @@ class _Run:
                 nursery.start_soon(client.look_around)
         self._disasters.open_ways()
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(current_scheduler().throttle, HEALING_POLL_S)
-            await self._heal()
-            nursery.cancel_scope.cancel()
-        for activity in self._activities:
-            await activity.check_at_rest()
-
-    async def _heal(self) -> None:
-        """Wait until the rings rest and all copies exist, and pull out the drained devices."""
-        async with trio.open_nursery() as nursery:
             nursery.start_soon(self._deaths.lift_guards)
             async with trio.open_nursery() as settling:
                 for activity in self._activities:
@@ -330,3 +319,5 @@ class _Run:
         await self._quiet.heal()
         if waiting := await self._operators.pull_out():
             raise ViolationError(waiting)
+        for activity in self._activities:
+            await activity.check_at_rest()

@@ -9,10 +9,9 @@ from __future__ import annotations
 
 import math
 import types
-from collections.abc import Awaitable, Callable, Generator, Iterator
+from collections.abc import Callable, Generator, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from functools import partial
 from heapq import heappop, heappush
 from operator import attrgetter
 from typing import Any
@@ -31,15 +30,6 @@ _AGE = attrgetter("_counter")
 
 owner: ContextVar[object] = ContextVar("owner", default=None)
 """The owner of the current task; new tasks inherit it from the task that starts them."""
-_is_background = ContextVar("is_background", default=False)
-POLL_S_MIN = 0.25
-"""Shorter sleeps are steps of a request, such as the wait for a lease, and are never throttled."""
-
-
-async def in_background(work: Callable[[], Awaitable[object]]) -> None:
-    """Run polling work as a task's only work, so that `Scheduler.throttle` applies to it."""
-    _is_background.set(True)
-    await work()
 
 
 class _NoResult:
@@ -67,7 +57,6 @@ class Scheduler(trio.abc.Clock):
         self._stopped: dict[object, list[Any]] = {}
         self._alarms: list[tuple[float, int, Callable[[], object]]] = []
         self._alarms_set = 0
-        self._postponed: list[Callable[[], None]] | None = None
         self._failure: Exception | None = None
         self._failed = trio.Event()
 
@@ -95,17 +84,6 @@ class Scheduler(trio.abc.Clock):
         """Continue the tasks of an owner, if they were stopped."""
         self._ready += self._stopped.pop(task_owner, ())
 
-    async def throttle(self, interval_s: float) -> None:
-        """Wake the sleeping tasks of `in_background` only once per interval, until cancelled."""
-        while True:
-            postponed = self._postponed = []
-            try:
-                await trio.sleep(interval_s)
-            finally:
-                self._postponed = None
-                for wake in postponed:
-                    wake()
-
     def fail(self, error: Exception) -> None:
         """Have `raise_failure` raise an error; safe in a signal handler."""
         self._failure = self._failure or error
@@ -125,7 +103,6 @@ class Scheduler(trio.abc.Clock):
             (_run.Runner, "reschedule", self._reschedule),
             (trio.lowlevel.ParkingLot, "unpark_all", lambda lot: self._unpark_all(lot._parked)),
             (trio, "sleep", self._sleep),
-            (trio, "sleep_until", self._sleep_until),
             (trio, "current_time", self.current_time),
         ]
         for module in (trio.lowlevel, _core, _run):
@@ -214,10 +191,7 @@ class Scheduler(trio.abc.Clock):
             self._reschedule(task)
         return tasks
 
-    def _sleep(self, seconds: float) -> Awaitable[None]:
-        return self._sleep_until(self._now_s + seconds, is_poll=seconds >= POLL_S_MIN)
-
-    async def _sleep_until(self, at_s: float, *, is_poll: bool = True) -> None:
+    async def _sleep(self, seconds: float) -> None:
         """Sleep by an alarm, which costs a third of a cancel scope."""
         task, is_cancelled = self._task, False
 
@@ -230,15 +204,8 @@ class Scheduler(trio.abc.Clock):
             is_cancelled = True
             return trio.lowlevel.Abort.SUCCEEDED
 
-        alarm = partial(self._wake_poller, wake) if is_poll and _is_background.get() else wake
-        self.call_at(max(at_s, self._now_s), alarm)
+        self.call_at(self._now_s + seconds, wake)
         await _wait(abort)
-
-    def _wake_poller(self, wake: Callable[[], None]) -> None:
-        if self._postponed is None:
-            wake()
-        else:
-            self._postponed.append(wake)
 
 
 @types.coroutine

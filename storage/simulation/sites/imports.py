@@ -28,7 +28,6 @@ class Imports(WithSecondCluster, Procedure):
     """The main cluster must end up with the source's objects, and its own writes on top."""
 
     seed_classes = (1,)
-    job = "importer"
 
     def __init__(self, run: RunContext) -> None:
         super().__init__(run)

@@ -34,11 +34,9 @@ class WithSecondCluster(Activity):
     Attributes:
         seed_classes: the remainders of the seeds that have the activity. A run has only one second
             cluster, so they differ from those of all others, and of `KeyRotations`.
-        job: the optional job of the keepers that does the activity's work.
     """
 
     seed_classes: tuple[int, ...] = ()
-    job = "messenger"
 
     def __init__(self, run: RunContext) -> None:
         super().__init__(run)
@@ -56,7 +54,7 @@ class WithSecondCluster(Activity):
         for machine in self._second.machines:
             machine.omitted_jobs.update(OPTIONAL_JOBS)
         for cluster in (self._main, self._second):
-            cluster.need_jobs(self.job)
+            cluster.need_jobs("importer", "messenger")
         for machine in (*self._main.machines, *self._second.machines):
             machine.front_address = ADDRESS
 

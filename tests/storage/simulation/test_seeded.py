@@ -6,7 +6,7 @@ import pytest
 import trio
 from trio.lowlevel import reschedule
 
-from storage.simulation.scheduler import in_background, owner
+from storage.simulation.scheduler import owner
 from storage.simulation.seeded import current_scheduler, run_seeded
 
 LONG_S = 1e6
@@ -26,27 +26,6 @@ def test_time_jumps_to_the_next_deadline() -> None:
         return seen
 
     assert run_seeded(0, main) == [("soon", 1.0), ("late", LONG_S)]
-
-
-def test_only_the_polls_of_background_work_are_throttled() -> None:
-    seen: dict[str, list[float]] = {"background": [], "other": []}
-
-    async def poll(name: str) -> None:
-        for _ in range(4):
-            await trio.sleep(1.0)
-            await trio.sleep(0.125)
-            seen[name].append(trio.current_time())
-
-    async def main() -> None:
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(in_background, lambda: poll("background"))
-            nursery.start_soon(poll, "other")
-            with trio.move_on_after(8.0):
-                await current_scheduler().throttle(3.0)
-
-    run_seeded(0, main)
-    assert seen["other"] == [1.125, 2.25, 3.375, 4.5]
-    assert seen["background"] == [3.125, 6.125, 8.125, 9.25]
 
 
 def test_a_stopped_owner_goes_on_later() -> None:
