@@ -142,7 +142,7 @@ static int start(struct exchange *exchange)
 static int prepare(struct exchange *exchange, const struct store_record *record)
 {
     struct service *service = exchange->service;
-    /* A change of the rings or of the bucket's policy waits for grants, but not for lookups. */
+    /* A move to another storage policy waits for grants, but not for lookups. */
     if (now_us() >= exchange->grant->expires_us)
         return FRONT_NO_GRANT;
     struct writer head = {exchange->wire.output, 0, sizeof exchange->wire.output, 0};
