@@ -24,7 +24,7 @@ def failover_view(roles: Iterable[Mapping[str, Any]]) -> Mapping[str, Any] | Non
 def state_text(answer: Mapping[str, Any]) -> str:
     """Return in a few words what a supervisor is doing, given its answer."""
     state = "stopping" if answer["is_stopping"] else "up" if answer["is_up"] else "starting"
-    return f"{state} for {_duration(answer['uptime_s'])}, data in {answer['data']}"
+    return f"{state} for {format_duration(answer['uptime_s'])}, data in {answer['data']}"
 
 
 def process_lines(answer: Mapping[str, Any]) -> list[str]:
@@ -41,7 +41,7 @@ def process_lines(answer: Mapping[str, Any]) -> list[str]:
                 one["name"],
                 one["phase"],
                 one["pid"],
-                _duration(one["since_s"]),
+                format_duration(one["since_s"]),
                 one["deaths"],
                 one["reason"],
             )
@@ -80,11 +80,11 @@ def progress_text(facts: Mapping[str, Any]) -> str:
     if "percent" in facts:
         parts.append(f"{facts['percent']} % done")
     if "remaining_s" in facts:
-        parts.append(f"{_duration(facts['remaining_s'])} left")
+        parts.append(f"{format_duration(facts['remaining_s'])} left")
     return ", ".join(parts)
 
 
-def _duration(seconds: float) -> str:
+def format_duration(seconds: float) -> str:
     """Return a duration rounded to about two digits."""
     for unit, size_s in (("d", 86400), ("h", 3600), ("min", 60)):
         if seconds >= 2 * size_s:

@@ -14,7 +14,7 @@ from atoll.errors import OperatorError
 from atoll.status import MEASURES
 from atoll.times import format_time
 from atoll.world import World
-from storage.fleet.devices import estimate
+from storage.fleet.preview import estimate
 from storage.fleet.remote_replacement import start_replacement
 from storage.fleet.removal import plan_removal
 from storage.fleet.status import UP, fleet_status
@@ -81,7 +81,7 @@ async def drain(running: Running, devices: Collection[int], *, is_preview: bool)
     """Start draining devices, and return the estimated bytes and duration.
 
     Raises:
-        OperatorError: the devices cannot be drained.
+        OperatorError: the devices cannot be drained, or their data does not fit on the others.
     """
     for number in devices:
         known_device(running.node.follower.rings, number)
@@ -92,9 +92,11 @@ async def drain(running: Running, devices: Collection[int], *, is_preview: bool)
     except trio.TooSlowError:
         raise OperatorError(f"the drain cannot start yet: {waiting[-1]}") from None
     others = [one for one in (await status(running))["devices"] if one["device"] not in devices]
-    preview = asdict(await change.preview())
+    estimated = await change.preview()
+    preview = asdict(estimated)
     preview["free_bytes"] = sum(one["free_bytes"] for one in others if one["state"] == UP)
     if not is_preview:
+        estimated.check_fit()
         await change.begin()
     return preview
 

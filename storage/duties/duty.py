@@ -58,6 +58,7 @@ class Duty:
         is_paused: whether an operator has paused it.
         round_s: how long the last round took.
         round_ended_s: when the last round ended, in seconds since 1970; 0 before the first one.
+        spent_bytes: how many bytes it was charged for.
         failure_logs: one for each of its running tasks.
     """
 
@@ -65,6 +66,7 @@ class Duty:
         self.name = name
         self.progress = Progress(clock)
         self.is_paused = False
+        self.spent_bytes = 0
         self.round_s = self.round_ended_s = 0.0
         self.failure_logs: list[FailureLog] = []
         self._clock = clock
@@ -97,6 +99,7 @@ class Duty:
 
     async def spend(self, size_bytes: int, operations: int = 1) -> None:
         """Charge the budget, and wait until the work is allowed."""
+        self.spent_bytes += size_bytes
         await self._budget.spend(size_bytes, operations)
 
     async def run(self, work: Callable[[], Awaitable[None]], *, is_strict: bool = False) -> None:

@@ -13,14 +13,19 @@ import trio
 
 from atoll.commands import data_option, json_option
 from atoll.config.settings import DEVICE_CLASSES
-from atoll.console import progress
+from atoll.console import format_size, progress, table_lines
+from atoll.status import format_duration
 
 if TYPE_CHECKING:  # imported when a command runs, so that `atoll --help` is fast
-    from storage.fleet.devices import Change, Preview
+    from storage.fleet.devices import Change
+    from storage.fleet.preview import Preview
     from storage.node.running import Running
 
 CANCEL_DEADLINE_S = 60.0
 preview_option = click.option("--preview", is_flag=True, help="Show what would move; do nothing.")
+force_option = click.option(
+    "--force", is_flag=True, help="Proceed even if a device would become nearly full, or full."
+)
 timeout_option = click.option(
     "--timeout",
     "timeout_s",
@@ -86,6 +91,7 @@ def list_devices(data: Path, as_json: bool) -> None:
 )
 @_index_option
 @preview_option
+@force_option
 @timeout_option
 @json_option
 def add(
@@ -96,6 +102,7 @@ def add(
     device_class: str | None,
     index_folder: Path | None,
     preview: bool,
+    force: bool,
     timeout_s: float,
     as_json: bool,
 ) -> None:
@@ -105,7 +112,8 @@ def add(
     """
     from atoll.data_folder import DataFolder
     from storage.data_folder import StorageFolder
-    from storage.fleet.devices import Place, add_device, ask_spaces, prepare_device
+    from storage.fleet.devices import Place, add_device, prepare_device
+    from storage.fleet.preview import ask_spaces
     from storage.node.report import ask_supervisor
 
     async def work(running: Running) -> None:
@@ -125,7 +133,7 @@ def add(
             prepare_device(running, number, index_folder)
 
         facts = {"device": number, "folder": str(path)}
-        await carry_out(change, facts, preview, as_json, prepare)
+        await carry_out(change, facts, preview, as_json, prepare, force=force)
         if not preview:
             _say(as_json, f"device {number} is in use")
 
@@ -136,9 +144,12 @@ def add(
 @data_option
 @_device_argument
 @preview_option
+@force_option
 @timeout_option
 @json_option
-def drain(data: Path, device: int, preview: bool, timeout_s: float, as_json: bool) -> None:
+def drain(
+    data: Path, device: int, preview: bool, force: bool, timeout_s: float, as_json: bool
+) -> None:
     """Move all data off DEVICE, and report when it is safe to remove.
 
     DEVICE may be dead, or belong to another node. This supersedes a running change of the rings.
@@ -152,7 +163,7 @@ def drain(data: Path, device: int, preview: bool, timeout_s: float, as_json: boo
         change = await plan_removal(
             running, [device], lambda line: _say(as_json, line), is_preview=preview
         )
-        await carry_out(change, {"device": device}, preview, as_json)
+        await carry_out(change, {"device": device}, preview, as_json, force=force)
         if not preview:
             await prove_whole(running, lambda line: _say(as_json, line))
             _say(as_json, f"device {device} is safe to remove")
@@ -214,10 +225,17 @@ def replace(
 @_device_argument
 @click.argument("weight", type=float, required=False)
 @preview_option
+@force_option
 @timeout_option
 @json_option
 def weight(
-    data: Path, device: int, weight: float | None, preview: bool, timeout_s: float, as_json: bool
+    data: Path,
+    device: int,
+    weight: float | None,
+    preview: bool,
+    force: bool,
+    timeout_s: float,
+    as_json: bool,
 ) -> None:
     """Change the share of the data that DEVICE holds, relative to other devices.
 
@@ -227,7 +245,7 @@ def weight(
 
     async def work(running: Running) -> None:
         value, change = await change_weight(running, device, weight)
-        await carry_out(change, {"device": device}, preview, as_json)
+        await carry_out(change, {"device": device}, preview, as_json, force=force)
         if not preview:
             _say(as_json, f"device {device} has weight {value:g}")
 
@@ -249,17 +267,26 @@ def cancel(data: Path) -> None:
 @_device_argument
 @click.argument("name", type=click.Choice(DEVICE_CLASSES), required=False)
 @preview_option
+@force_option
 @timeout_option
 @json_option
 def set_class(
-    data: Path, device: int, name: str | None, preview: bool, timeout_s: float, as_json: bool
+    data: Path,
+    device: int,
+    name: str | None,
+    preview: bool,
+    force: bool,
+    timeout_s: float,
+    as_json: bool,
 ) -> None:
     """Set the class of DEVICE, or detect it. The data of restricted policies moves accordingly."""
     from storage.fleet.devices import change_class
 
     async def run(running: Running) -> None:
         device_class, change = change_class(running, device, name)
-        await carry_out(change, {"device": device, "class": device_class}, preview, as_json)
+        await carry_out(
+            change, {"device": device, "class": device_class}, preview, as_json, force=force
+        )
         if not preview:
             _say(as_json, f"device {device} has class {device_class}")
 
@@ -299,11 +326,16 @@ async def carry_out(
     is_preview: bool,
     as_json: bool,
     prepare: Callable[[], None] = lambda: None,
+    *,
+    force: bool = False,
 ) -> None:
     """Show what a change does, and then make the change, unless only a preview is wanted."""
-    _show(facts, await change.preview(), as_json)
+    preview = await change.preview()
+    _show(facts, preview, as_json)
     if is_preview:
         return
+    if not force:
+        preview.check_fit()
     await trio.to_thread.run_sync(prepare)
     await change.begin()
     await _follow(change, as_json)
@@ -314,16 +346,30 @@ async def _follow(change: Change, as_json: bool) -> None:
         await change.follow(lambda line: _say(as_json, line))
 
 
-def _show(facts: dict[str, object], found: Preview, as_json: bool) -> None:
+def _show(facts: dict[str, object], preview: Preview, as_json: bool) -> None:
     if as_json:
-        click.echo(json.dumps({**facts, **asdict(found)}))
+        click.echo(json.dumps({**facts, **asdict(preview)}))
         return
-    for line in (
+    lines = [
         *(f"{name:8}{value}" for name, value in facts.items()),
-        f"moves   {found.moved_bytes / 2**20:.3f} MiB, in about {found.seconds:.0f} s",
-        f"copies  never fewer than {found.copies_min}",
-    ):
-        click.echo(line)
+        f"moves   {format_size(preview.moved_bytes)}, in about {format_duration(preview.seconds)}",
+        f"copies  never fewer than {preview.copies_min}",
+    ]
+    if preview.shortage:
+        lines.append(f"space   {preview.shortage}")
+    rows = [
+        (
+            one.device,
+            format_size(one.total_bytes),
+            f"{one.used_bytes / one.total_bytes:.0%}",
+            f"{one.used_bytes_after / one.total_bytes:.0%}",
+        )
+        for one in preview.devices
+    ]
+    if rows:
+        header = "DEVICE", "SIZE", "USED NOW", "USED AFTER"
+        lines += table_lines(header, rows, right=header[1:])
+    click.echo("\n".join(lines))
 
 
 def _say(as_json: bool, line: str) -> None:

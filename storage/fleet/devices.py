@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -18,127 +16,40 @@ from ring.builder import Builder
 from storage.data_folder import StorageFolder
 from storage.device.folder import DeviceFolder
 from storage.device.index_home import delete_home
-from storage.device.sizes import RANGES_MAX, payload_bytes
-from storage.device.space import DeviceSpace, measure_new_folder
+from storage.device.space import DeviceSpace, floor_bytes, measure_new_folder
 from storage.fleet.index_location import check_option, former_home, parent_for
+from storage.fleet.preview import Preview, ask_reports, ask_spaces, estimate
+from storage.fleet.progress import Narrator, reported_progress
 from storage.model.features import LISTING_CLASSES, TIERS
-from storage.model.index import IndexFailedError
 from storage.model.policies import Policies
-from storage.model.sums import position_of, range_numbers
-from storage.node.change import next_step
+from storage.node.change import is_cancelled, next_step
 from storage.node.decisions import Decisions
 from storage.node.node import Node
-from storage.node.peers import SIZES
 from storage.node.planning import (
     NS_PER_HOUR,
     Plan,
-    bytes_by_device,
     edit_devices,
     known_device,
     next_number,
     plan_change,
     plan_replacement,
+    with_follow_ups,
 )
 from storage.node.policy_changes import with_policies
-from storage.node.report import Ask, Report, ask_nodes, ask_supervisor, facts_of_all, spaces_of
+from storage.node.report import Ask, Report, ask_nodes, ask_supervisor, facts_of_all, roster_of
 from storage.node.running import Running
 from storage.placement.device_classes import detect_class, meta_with
 from storage.placement.node_file import rpc_address
 from storage.placement.out_marks import unmark
 from storage.placement.rings import ACCOUNTS, Rings
 from storage.placement.rings_file import Stage
-from storage.placement.voters import Placement, of_range
+from storage.placement.voters import Placement
 from storage.placement.weights import Weight, set_weights, size_weights
 from storage.proxy.agreement.quorum import majority
 from storage.replicator.losses import record_loss
-from storage.rpc.errors import RpcError
-from storage.settings import StorageSettings
 
-SIZES_DEADLINE_S = 60.0
-SIZES_TRIES = 2
-STEPS_S = 15.0
-"""How long the steps of a change take, in addition to the longest time that a write may take."""
 LOOK_INTERVAL_S = 0.5
 REPLACE_INTERVAL_S = 1.0
-
-
-@dataclass(frozen=True, slots=True)
-class Preview:
-    """What a change will do.
-
-    Attributes:
-        moved_bytes: bytes of payload that move to another device.
-        seconds: about how long it takes.
-        copies_min: the lowest number of good copies of anything at any moment.
-    """
-
-    moved_bytes: int
-    seconds: float
-    copies_min: int
-
-
-async def estimate(running: Running, plan: Plan) -> Preview:
-    """Return how much data a plan moves, and how long that takes."""
-    moved = await incoming_bytes(running.node, plan)
-    settings = running.config[StorageSettings]
-    filling_s = max(moved.values(), default=0) / settings.keeper_bytes_per_s(1)
-    seconds = filling_s + settings.write_deadline_s + STEPS_S
-    return Preview(moved.total(), seconds, plan.copies_min)
-
-
-async def incoming_bytes(node: Node, plan: Plan) -> Counter[int]:
-    """Return how many bytes of payload each device receives by a plan.
-
-    Raises:
-        OperatorError: no device of a partition reports its size.
-    """
-    return bytes_by_device(plan, await _sizes(node, plan), node.follower.rings.policies)
-
-
-async def _sizes(node: Node, plan: Plan) -> dict[tuple[str, int], int]:
-    """Return the payload bytes of each partition that moves."""
-    sizes: dict[tuple[str, int], int] = {}
-    for policy in node.follower.rings.policies.all:
-        partitions = 1 << plan.power[policy.ring_name]
-        voters = node.placement.voters_of_objects(policy.number)
-        moving = {one.partition for one in plan.arrivals if one.ring == policy.ring_name}
-        wanted: dict[tuple[int, ...], list[int]] = defaultdict(list)
-        for number in range_numbers(partitions):
-            if position_of(number, partitions) in moving:
-                wanted[of_range(voters, number)].append(number)
-        for devices, ranges in wanted.items():
-            for at in range(0, len(ranges), RANGES_MAX):
-                some = ranges[at : at + RANGES_MAX]
-                found = await _sizes_on(node, devices, policy.number, some)
-                for number, size in zip(some, found, strict=True):
-                    key = policy.ring_name, position_of(number, partitions)
-                    sizes[key] = sizes.get(key, 0) + size
-    return sizes
-
-
-async def _sizes_on(
-    node: Node, devices: tuple[int, ...], policy: int, ranges: list[int]
-) -> list[int]:
-    """Return the sizes of ranges, as reported by the first of their devices that answers."""
-    for device in devices:
-        local = node.local.by_number.get(device)
-        if local is not None and local.replica.failed is None:
-            await trio.lowlevel.checkpoint()  # a keeper has other duties
-            with suppress(IndexFailedError), local.index.snapshot() as snapshot:
-                return [payload_bytes(snapshot, policy, one) for one in ranges]
-    failure = ""
-    for device in (
-        sorted(devices, key=lambda one: not node.replicas[one].is_reachable) * SIZES_TRIES
-    ):
-        try:
-            peer = node.peers.known[rpc_address(node.follower.rings.devices[device])].peer
-            reply = await peer.call(SIZES, (device, policy, ranges), SIZES_DEADLINE_S)
-        except (KeyError, RpcError) as error:
-            failure = f"device {device} does not tell its sizes: {error}"
-            continue
-        sizes: list[int] = reply.value
-        return sizes
-    raise OperatorError(failure)
 
 
 class Change:
@@ -149,6 +60,9 @@ class Change:
         edit: is applied to each ring.
         rings: the rings to start from; by default the node's.
         dead, supersedes: see `plan_change`.
+
+    Attributes:
+        new_spaces: the space of the devices that it adds, for the preview.
 
     Raises:
         RingInputError: the edit is impossible.
@@ -165,7 +79,9 @@ class Change:
     ) -> None:
         self._running = running
         self._node = running.node
-        now_hours = running.world.clock.wall_ns() / NS_PER_HOUR
+        self._dead = dead
+        self._now_hours = now_hours = running.world.clock.wall_ns() / NS_PER_HOUR
+        self.new_spaces: dict[int, DeviceSpace] = {}
         rings = rings or self._node.follower.rings
         cluster_id, hasher = self._node.cluster.cluster_id, self._node.store.hasher
         self.plan: Plan = plan_change(
@@ -174,7 +90,11 @@ class Change:
 
     async def preview(self) -> Preview:
         """Return what the change will do, without changing anything."""
-        return await estimate(self._running, self.plan)
+        running = self._running
+        plan = await running.world.threads.run(
+            with_follow_ups, self.plan, self._now_hours, self._dead
+        )
+        return await estimate(running, plan, await ask_spaces(running) | self.new_spaces)
 
     async def begin(self) -> None:
         """Start the change.
@@ -193,22 +113,38 @@ class Change:
         Raises:
             OperatorError: it was cancelled.
         """
-        node, told = self._node, ""
-        ask = ask_supervisor(self._running.world, DataFolder(self._running.data))
-        while True:
-            rings = node.follower.rings
-            if rings.file.epoch > self.plan.file.epoch:
-                if rings.target is rings.by_name and rings.file.rings == self.plan.file.rings:
-                    raise OperatorError("the change was cancelled")
-                if rings.file.stage is Stage.REST and not rings.is_unfinished:
-                    return
-            if rings.file.epoch >= self.plan.file.epoch:
-                reports = await ask_nodes(node.identity, rings, node.peers, ask)
-                step = next_step(rings, node.placement, facts_of_all(reports))
-                if step.waiting and step.waiting != told:
-                    tell(step.waiting)
-                    told = step.waiting
-            await trio.sleep(LOOK_INTERVAL_S)
+        file = self.plan.file
+        await follow_change(self._running, file.epoch, tell, former=file.rings)
+
+
+async def follow_change(
+    running: Running, epoch: int, tell: Callable[[str], None], former: Mapping[str, bytes]
+) -> None:
+    """Wait until the change that began with an epoch has ended, and report its progress.
+
+    Args:
+        former: the ring files before the change.
+
+    Raises:
+        OperatorError: it was cancelled.
+    """
+    node, clock = running.node, running.world.clock
+    narrator = Narrator()
+    while True:
+        rings = node.follower.rings
+        if rings.file.epoch >= epoch:
+            is_back = rings.target is rings.by_name and rings.file.rings == former
+            if is_back or is_cancelled(rings.file):
+                raise OperatorError("the change was cancelled")
+            if rings.file.stage is Stage.REST and not rings.is_unfinished:
+                return
+            reports = await ask_reports(running)
+            step = next_step(rings, node.placement, facts_of_all(reports))
+            waiting = " ".join(map(roster_of(reports).name, step.waiting.split()))
+            stage, progress = rings.file.stage.name.lower(), reported_progress(reports.values())
+            for line in narrator.lines(clock.monotonic_s(), stage, waiting, progress):
+                tell(line)
+        await trio.sleep(LOOK_INTERVAL_S)
 
 
 async def change_policies(running: Running, edit: Callable[[Policies], Policies]) -> Change:
@@ -287,8 +223,10 @@ def add_device(
         detected = detect_class(StorageFolder(running.data).device(number))
         place = replace(place, device_class=detected)
     weights: dict[int, Weight] = {}
+    space = measure_new_folder(running.world, StorageFolder(running.data).device(number))
+    reserve_bytes = running.config[DeviceSettings].reserve_size_bytes
+    space = space._replace(floor_bytes=floor_bytes(space.total_bytes, reserve_bytes))
     if spaces is not None:
-        space = measure_new_folder(running.world, StorageFolder(running.data).device(number))
         devices = node.follower.rings.by_name[ACCOUNTS].devices
         weights = size_weights(devices, {**spaces, number: space}, [number])
 
@@ -296,15 +234,9 @@ def add_device(
         add_like(builder, sibling, number, place)
         set_weights(builder, weights)
 
-    return number, Change(running, edit)
-
-
-async def ask_spaces(running: Running) -> dict[int, DeviceSpace]:
-    """Return the space of each device that reports it."""
-    node, ask = running.node, ask_supervisor(running.world, DataFolder(running.data))
-    return spaces_of(
-        (await ask_nodes(node.identity, node.follower.rings, node.peers, ask)).values()
-    )
+    change = Change(running, edit)
+    change.new_spaces[number] = space
+    return number, change
 
 
 async def change_weight(running: Running, number: int, value: float | None) -> tuple[float, Change]:

@@ -158,7 +158,7 @@ class Healer:
         ready: Collection[int],
     ) -> Hold | None:
         """Start a change unless the running one must go on first; return what forbids it."""
-        from storage.fleet.devices import incoming_bytes  # only now, because it loads numpy
+        from storage.fleet.move_sizes import incoming_bytes  # only now, because it loads numpy
         from storage.node.planning import NS_PER_HOUR, edit_devices, plan_change
 
         node, clock = self._node, self._world.clock

@@ -11,7 +11,7 @@ import click
 
 from atoll.commands import data_option
 from atoll.console import progress
-from storage.fleet.device_cli import carry_out, preview_option, timeout_option
+from storage.fleet.device_cli import carry_out, force_option, preview_option, timeout_option
 from storage.fleet.host_cli import empty_host
 
 if TYPE_CHECKING:  # imported when a command runs, so that `atoll --help` is fast
@@ -23,8 +23,9 @@ ROSTER_DEADLINE_S = 60.0
 
 @click.command()
 @data_option
+@force_option
 @timeout_option
-def leave(data: Path, timeout_s: float) -> None:
+def leave(data: Path, force: bool, timeout_s: float) -> None:
     """Move servers and data off the node in DIR, and report when it can be switched off."""
     from storage.fleet.removal import devices_of, plan_removal
     from storage.node.running import run_on_cloud
@@ -32,9 +33,11 @@ def leave(data: Path, timeout_s: float) -> None:
     async def run(running: Running) -> None:
         address, _ = await _find(running, None)
         if numbers := devices_of(running, address):  # a node that cannot leave stays a standby
-            await plan_removal(running, numbers, click.echo, is_preview=True)
+            change = await plan_removal(running, numbers, click.echo, is_preview=True)
+            if not force:
+                (await change.preview()).check_fit()
         await _stop_being_standby(running)
-        await _remove(running, None)
+        await _remove(running, None, force=True)  # the space was checked above
         click.echo("this node can be switched off, and its folder removed")
 
     empty_host(data)
@@ -45,8 +48,9 @@ def leave(data: Path, timeout_s: float) -> None:
 @data_option
 @click.argument("name")
 @preview_option
+@force_option
 @timeout_option
-def remove(data: Path, name: str, preview: bool, timeout_s: float) -> None:
+def remove(data: Path, name: str, preview: bool, force: bool, timeout_s: float) -> None:
     """Remove the node with this NAME or address, even if it is dead; run it on any node.
 
     Its data is rebuilt on the other nodes. Unlike `leave`, this does not move servers.
@@ -58,7 +62,7 @@ def remove(data: Path, name: str, preview: bool, timeout_s: float) -> None:
         if preview:
             await _preview_removal(running, name)
             return
-        await _remove(running, name)
+        await _remove(running, name, force=force)
         click.echo(f"node {name} is removed; do not start it again with its old folder")
 
     run_on_cloud(data, run, timeout_s)
@@ -163,13 +167,15 @@ async def _preview_removal(running: Running, name: str) -> None:
         click.echo(f"node {shown} has no devices, so nothing moves")
 
 
-async def _remove(running: Running, name: str | None) -> None:
+async def _remove(running: Running, name: str | None, *, force: bool) -> None:
     from storage.fleet.proof import prove_whole
     from storage.fleet.removal import devices_of, forget_node, plan_removal
 
     address, _ = await _find(running, name)
     if numbers := devices_of(running, address):
         change = await plan_removal(running, numbers, click.echo)
+        if not force:
+            (await change.preview()).check_fit()
         await change.begin()
         with progress("Moving data"):
             await change.follow(click.echo)

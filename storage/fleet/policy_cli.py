@@ -12,7 +12,7 @@ import click
 from atoll.commands import data_option, json_option
 from atoll.config.settings import DEVICE_CLASSES
 from atoll.console import progress
-from storage.fleet.device_cli import carry_out, preview_option, timeout_option
+from storage.fleet.device_cli import carry_out, force_option, preview_option, timeout_option
 from storage.model.policies import COPIES_MAX, Policies, Policy, PolicyError, parse_policy
 
 _ANY = "any"
@@ -46,15 +46,16 @@ def list_policies(data: Path, as_json: bool) -> None:
 @data_option
 @click.argument("text", metavar="NAME=SHAPE[,OPTION]...")
 @preview_option
+@force_option
 @timeout_option
 @json_option
-def add(data: Path, text: str, preview: bool, timeout_s: float, as_json: bool) -> None:
+def add(data: Path, text: str, preview: bool, force: bool, timeout_s: float, as_json: bool) -> None:
     """Add a storage policy, such as cold=ec:4+2,devices=hdd,class=GLACIER."""
 
     def edit(policies: Policies) -> Policies:
         return policies.adding(parse_policy(text, policies.all[-1].number + 1))
 
-    _change(data, edit, text, preview, timeout_s, as_json)
+    _change(data, edit, text, preview, force, timeout_s, as_json)
 
 
 @policy_group.command("set")
@@ -76,6 +77,7 @@ def add(data: Path, text: str, preview: bool, timeout_s: float, as_json: bool) -
     help="A higher number of replicas; they are made as soon as there are enough devices.",
 )
 @preview_option
+@force_option
 @timeout_option
 @json_option
 def set_policy(
@@ -85,6 +87,7 @@ def set_policy(
     storage_classes: str | None,
     copies: int | None,
     preview: bool,
+    force: bool,
     timeout_s: float,
     as_json: bool,
 ) -> None:
@@ -108,16 +111,19 @@ def set_policy(
             policy = replace(policy, storage_classes=names)
         return policies.replacing(policy)
 
-    _change(data, edit, name, preview, timeout_s, as_json)
+    _change(data, edit, name, preview, force, timeout_s, as_json)
 
 
 @policy_group.command()
 @data_option
 @click.argument("name")
 @preview_option
+@force_option
 @timeout_option
 @json_option
-def split(data: Path, name: str, preview: bool, timeout_s: float, as_json: bool) -> None:
+def split(
+    data: Path, name: str, preview: bool, force: bool, timeout_s: float, as_json: bool
+) -> None:
     """Give the policy NAME 32,768 partitions instead of 4,096, and rebalance it.
 
     Do this before it uses more than about 350 devices. It cannot be undone. First, each device
@@ -133,7 +139,7 @@ def split(data: Path, name: str, preview: bool, timeout_s: float, as_json: bool)
             with progress("Preparing the devices"):
                 await prepare_split(running.node, policy)
             change = await plan_split(running, policy)  # the rings may have changed meanwhile
-        await carry_out(change, {"policy": name}, preview, as_json)
+        await carry_out(change, {"policy": name}, preview, as_json, force=force)
         if not preview:
             partitions = 1 << change.plan.power[policy.ring_name]
             click.echo(f"policy {name} has {partitions} partitions", err=as_json)
@@ -157,15 +163,18 @@ def _find(policies: Policies, name: str) -> Policy:
     help="Class of devices that stores them; they move there.",
 )
 @preview_option
+@force_option
 @timeout_option
 @json_option
-def listings(data: Path, devices: str, preview: bool, timeout_s: float, as_json: bool) -> None:
+def listings(
+    data: Path, devices: str, preview: bool, force: bool, timeout_s: float, as_json: bool
+) -> None:
     """Restrict the listings of all buckets and containers to a class of devices."""
 
     def edit(policies: Policies) -> Policies:
         return policies.with_listing_class("" if devices == _ANY else devices)
 
-    _change(data, edit, "listings", preview, timeout_s, as_json)
+    _change(data, edit, "listings", preview, force, timeout_s, as_json)
 
 
 def _change(
@@ -173,6 +182,7 @@ def _change(
     edit: Callable[[Policies], Policies],
     name: str,
     is_preview: bool,
+    force: bool,
     timeout_s: float,
     as_json: bool,
 ) -> None:
@@ -181,7 +191,7 @@ def _change(
 
     async def run(running: Running) -> None:
         change = await change_policies(running, edit)
-        await carry_out(change, {"policy": name}, is_preview, as_json)
+        await carry_out(change, {"policy": name}, is_preview, as_json, force=force)
         if not is_preview:
             click.echo("all nodes use the new policies", err=as_json)
 

@@ -11,6 +11,7 @@ import trio
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError
 from storage.fleet.devices import LOOK_INTERVAL_S, Change
+from storage.fleet.progress import step_text
 from storage.node.change import cancel, find_late, step_back
 from storage.node.decisions import Decisions
 from storage.node.planning import keep_numbers, remove_devices
@@ -48,7 +49,7 @@ async def plan_removal(
         if stage is Stage.FILLING or (stage is Stage.EMPTYING and dead.issuperset(numbers)):
             waiting = find_late(rings, node.placement, facts_of_all(reports))
         elif stage is not Stage.REST:
-            waiting = f"the running change has to go on first; it is {stage.name.lower()}"
+            waiting = f"waiting for the running change, which is {step_text(stage.name.lower())}"
         if is_preview or not waiting:
             plan = partial(Change, dead=dead, supersedes=True)  # rebalancing can take seconds
             return await running.world.threads.run(plan, running, remove_devices(numbers), rings)
@@ -96,8 +97,8 @@ async def cancel_change(running: Running) -> None:
         cancelled = cancel(file)
         if cancelled is None:
             raise OperatorError(
-                f"the change is {file.stage.name.lower()}, and cannot be cancelled any more: "
-                "voters have been replaced; change the devices back when it has ended"
+                "the change cannot be cancelled any more, because the new copies are in use; "
+                "change the devices back when it has ended"
             )
         if await _decide(running, keep_numbers(cancelled)):
             return

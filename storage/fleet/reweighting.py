@@ -205,7 +205,7 @@ class Reweighting:
         self, rings: Rings, weights: Mapping[int, Weight], spaces: Mapping[int, DeviceSpace]
     ) -> str:
         """Start a change; return why not, if its receivers lack the space."""
-        from storage.fleet.devices import incoming_bytes
+        from storage.fleet.move_sizes import incoming_bytes
 
         node, plan, before = self._node, await self._plan(rings, weights), rings.intended
         # These receive less than they would otherwise, and may fill up while sizes are summed.

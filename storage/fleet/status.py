@@ -8,6 +8,7 @@ from typing import Any
 
 from atoll.releases import recognize
 from atoll.status import MEASURES, progress_text
+from storage.fleet import progress
 from storage.fleet.agreement import disagreements
 from storage.fleet.repair_status import repair_findings, repair_status
 from storage.fleet.slow_parts import slow_findings
@@ -19,6 +20,7 @@ from storage.placement.device_classes import class_of
 from storage.placement.dispersion import find_critical_nodes
 from storage.placement.node_file import rpc_address
 from storage.placement.rings import Rings
+from storage.placement.rings_file import Stage
 
 UP = "up"
 SILENT = "silent"
@@ -102,6 +104,7 @@ def _rings(rings: Rings, reports: Mapping[str, Report | None], roster: Roster) -
         for one in report["roles"]
         if "rings_wait" in one["status"]
     ]
+    measured = progress.reported_progress(reports.values())
     return {
         "epoch": rings.file.epoch,
         "stage": rings.file.stage.name.lower(),
@@ -114,6 +117,7 @@ def _rings(rings: Rings, reports: Mapping[str, Report | None], roster: Roster) -
             for title, address, devices in find_critical_nodes(rings)
         ],
         "waiting": " ".join(map(roster.name, waits[0].split())) if waits else "",
+        "progress": None if rings.file.stage is Stage.REST else measured,
         "files": {
             name: {"version": ring.version, "lineage": ring.lineage, "checksum": ring.checksum}
             for name, ring in rings.by_name.items()
@@ -204,10 +208,14 @@ def _device(rings: Rings, number: int, report: Report | None) -> dict[str, Any]:
     }
 
 
-def rings_line(rings: Mapping[str, Any]) -> str:
-    """Format the epoch of the rings, and what a running change waits for."""
-    moving = "" if rings["stage"] == "rest" else f", {rings['stage']}: {rings['waiting']}"
-    return f"rings of epoch {rings['epoch']}{moving}"
+def rings_lines(rings: Mapping[str, Any]) -> list[str]:
+    """Format the epoch of the rings, what a running change waits for, and its progress."""
+    lines = [f"rings of epoch {rings['epoch']}"]
+    if rings["stage"] != "rest":
+        lines[0] += f", {progress.step_text(rings['stage'], rings['waiting'])}"
+    if rings.get("progress") and rings["progress"]["total_bytes"]:
+        lines.append(f"  {progress.progress_text(rings['progress'])}")
+    return lines
 
 
 def fleet_lines(fleet: Mapping[str, Any]) -> list[str]:
@@ -216,7 +224,7 @@ def fleet_lines(fleet: Mapping[str, Any]) -> list[str]:
     short = "nothing is known of copies yet" if short is None else f"{short} partitions short"
     owed = f"{fleet['outbox']} reports owed, {fleet['quarantined']} payloads in quarantine"
     return [
-        rings_line(fleet["rings"]),
+        *rings_lines(fleet["rings"]),
         f"{short}, {owed}",
         *(sentence for _, sentence in repair_findings(fleet)),
         *waiting_lines(fleet.get("upgrade", {})),

@@ -10,7 +10,7 @@ from atoll.console import format_size, printable
 from atoll.registry import AGENTS
 from atoll.status import DUTIES, NOTES, failover_view, state_text
 from storage.fleet.health import Reason, verdict
-from storage.fleet.status import FILLING, UP, lag_text, rings_line
+from storage.fleet.status import FILLING, UP, lag_text, rings_lines
 
 REASONS_MAX: Final = 8
 NAMES_MAX: Final = 5
@@ -32,7 +32,7 @@ def summary_lines(
     if len(reasons) > REASONS_MAX:
         lines.append(f"  and {len(reasons) - REASONS_MAX} more; atoll health lists all")
     if "fleet" in answer and answer["fleet"]["rings"]["epoch"]:  # scripts wait here for a change
-        lines.append(rings_line(answer["fleet"]["rings"]))
+        lines += rings_lines(answer["fleet"]["rings"])
     rows = [*_store(answer), *_services(answer["roles"]), *_guests(answer["roles"]), *addresses]
     rows += [
         (one["name"], f"{one['phase']} on this host (agent)")

@@ -103,7 +103,7 @@ def next_step(
     if waiting:
         return Step(waiting=waiting)
     after = _advance(file, placement.way, swaps=not find_older(nodes))
-    return Step(_without_leavers(rings, after) if after.stage is Stage.REST else after)
+    return Step(_without_leavers(rings, after) if is_cancelled(file) else after)
 
 
 def step_back(file: RingsFile) -> RingsFile | None:
@@ -123,6 +123,11 @@ def cancel(file: RingsFile) -> RingsFile | None:
     return replace(file, epoch=file.epoch + 1, stage=Stage.EMPTYING, joined=0)
 
 
+def is_cancelled(file: RingsFile) -> bool:
+    """Return whether the rings are cleaning up after `cancel`."""
+    return file.stage is Stage.EMPTYING and not file.joined
+
+
 def find_older(nodes: Mapping[str, NodeFacts | None]) -> str:
     """Return which reporting node lacks `HEALING`, in words for the operator; empty if none."""
     known = {name: one.announcement for name, one in nodes.items() if one and one.announcement}
@@ -137,19 +142,19 @@ def find_late(rings: Rings, placement: Placement, nodes: Mapping[str, NodeFacts 
     epoch = rings.file.epoch
     late = [one for one, facts in nodes.items() if facts is not None and facts.epoch < epoch]
     if late:
-        return f"{late[0]} still goes by older rings"
+        return f"node {late[0]} is still finishing requests from before this step"
     owners = owners_of(rings)
     current = {number for number, address in owners.items() if nodes.get(address) is not None}
     for voters in placement.voters_of_all():
         for numbers in set(voters):
             if len(current.intersection(numbers)) < majority(len(numbers)):
                 silent = min(set(numbers) - current)
-                return f"too few voters answer: device {silent} is silent"
+                return f"some partitions lack a majority, because device {silent} is silent"
     return ""
 
 
 def _without_leavers(rings: Rings, after: RingsFile) -> RingsFile:
-    """Return the rings without the nodes that have no device left."""
+    """Return the rings without the nodes whose join was cancelled."""
     before, staying = (
         {rpc_address(one) for ring in held.values() for one in ring.devices if one is not None}
         for held in (rings.other, rings.by_name)
@@ -174,7 +179,7 @@ def _find_incomplete(
         if facts is None:
             return f"device {number} is silent"
         if facts.complete.get(number, -1) < epoch:
-            return f"device {number} is being filled"
+            return f"device {number} does not have all of its data yet"
     return ""
 
 
@@ -188,13 +193,13 @@ def _find_unreturned(
         facts = nodes.get(owners[number])
         held = None if facts is None else facts.held.get(number)
         if held is None and number not in gone:
-            return f"device {number} is silent, and may have things left to hand on"
+            return f"device {number} is silent, and may still hold data that has to move"
         if held:
-            return f"device {number} has {held} things left to hand on"
+            return f"device {number} still has records or fragments to move ({held:,} left)"
     if {policy.ring_name for policy in rings.policies.all if policy.is_erasure} - rings.frozen:
         for address, facts in nodes.items():
             if facts is not None and facts.swept < rings.file.epoch:
-                return f"{address} is looking for fragments that are out of place"
+                return f"node {address} is still moving erasure-coded fragments"
     return ""
 
 

@@ -21,10 +21,11 @@ from storage.node.decisions import record_hashes
 from storage.placement.device_classes import admits, class_of, shortage
 from storage.placement.lost_devices import awaits_devices, lost_among
 from storage.placement.node_file import rpc_address
-from storage.placement.rings import ACCOUNTS, Rings
+from storage.placement.rings import ACCOUNTS, Rings, open_rings
 from storage.placement.rings_file import RingsFile, Stage
 
 NS_PER_HOUR = 3_600_000_000_000
+ROUNDS_MAX = 16
 Edit = Callable[[Builder], None]
 
 
@@ -33,11 +34,13 @@ class Arrival(NamedTuple):
 
     Attributes:
         ring: name of its ring.
+        source: the device that gives it up; `NO_DEVICE` for an additional or lost copy.
     """
 
     ring: str
     partition: int
     device: int
+    source: int = NO_DEVICE
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,12 +53,14 @@ class Plan:
         copies_min: the lowest number of copies that any partition has at any moment; for erasure
             coding, of fragments beyond those that a read needs. Nothing is removed before its
             successor is verified.
+        rounds: how many changes in a row the arrivals take; see `with_follow_ups`.
     """
 
     file: RingsFile
     arrivals: tuple[Arrival, ...]
     copies_min: int
     power: Mapping[str, int]
+    rounds: int = 1
 
 
 def plan_change(
@@ -109,18 +114,54 @@ def plan_change(
         if name in hashes:
             _undo_optional_move(builder, before, rings.by_name[name].partition(hashes[name]))
         other[name] = builder.dump()
-        after = builder.table
-        came = (after != NO_DEVICE) & (after != with_rows(before, len(after)))
-        arrivals += [
-            Arrival(name, int(partition), int(after[row, partition]))
-            for row, partition in zip(*np.nonzero(came), strict=True)
-        ]
+        arrivals += _find_arrivals(name, before, builder.table)
         copies.append(int(np.count_nonzero(before != NO_DEVICE, axis=0).min()))
     file = replace(
         file, cluster_id=cluster_id, epoch=file.epoch + 1, stage=Stage.FILLING, other=other
     )
     power = {name: ring.power for name, ring in rings.by_name.items()}
     return Plan(file, tuple(arrivals), min(copies), power)
+
+
+def _find_arrivals(name: str, before: Table, after: Table) -> list[Arrival]:
+    before = with_rows(before, len(after))
+    rows, partitions = np.nonzero((after != NO_DEVICE) & (after != before))
+    return [
+        Arrival(name, int(partition), int(after[row, partition]), int(before[row, partition]))
+        for row, partition in zip(rows, partitions, strict=True)
+    ]
+
+
+def running_plan(rings: Rings) -> Plan:
+    """Return what the running change moves, including what it has moved already."""
+    former = rings.other if rings.file.stage is Stage.EMPTYING else rings.by_name
+    arrivals: list[Arrival] = []
+    for name, ring in rings.target.items():
+        before, after = (Builder.load(one.data).table for one in (former[name], ring))
+        arrivals += _find_arrivals(name, before, after)
+    power = {name: ring.power for name, ring in rings.by_name.items()}
+    return Plan(rings.file, tuple(arrivals), 0, power)
+
+
+def rings_after(file: RingsFile) -> Rings:
+    """Return the rings as they will be once the change in a file has ended."""
+    target = file.rings if file.stage in (Stage.REST, Stage.EMPTYING) else file.other
+    ended = replace(file, stage=Stage.REST, rings=target, other={}, joined=0, left=0)
+    return open_rings(ended, "the planned rings")
+
+
+def with_follow_ups(plan: Plan, now_hours: float, dead: Collection[int] = ()) -> Plan:
+    """Return a plan that also has the arrivals of the changes that follow it by themselves.
+
+    One change moves one copy of a partition, so it can take several to empty devices.
+    """
+    last = plan
+    while plan.rounds < ROUNDS_MAX and (rings := rings_after(last.file)).is_unfinished:
+        last = plan_change(rings, plan.file.cluster_id, lambda _: None, now_hours, dead=dead)
+        if not last.arrivals:
+            break
+        plan = replace(plan, arrivals=plan.arrivals + last.arrivals, rounds=plan.rounds + 1)
+    return plan
 
 
 def _edited(rings: Rings, edit: Edit) -> dict[str, Builder]:
@@ -295,23 +336,6 @@ def keep_numbers(cancelled: RingsFile) -> RingsFile:
         builder.reserve_ids(Builder.load(cancelled.other[name]).next_device_id)
         kept[name] = builder.dump()
     return replace(cancelled, rings=kept)
-
-
-def bytes_by_device(
-    plan: Plan, sizes: Mapping[tuple[str, int], int], policies: Policies
-) -> Counter[int]:
-    """Return how many bytes each device receives.
-
-    Args:
-        sizes: payload bytes of each partition of objects, by ring and partition.
-        policies: the policies of the cluster; a fragment has only a part of a payload's bytes.
-    """
-    shares = {one.ring_name: one.data_count if one.is_erasure else 1 for one in policies.all}
-    found: Counter[int] = Counter()
-    for arrival in plan.arrivals:
-        size = sizes.get((arrival.ring, arrival.partition), 0)
-        found[arrival.device] += size // shares.get(arrival.ring, 1)
-    return found
 
 
 def known_device(rings: Rings, number: int) -> None:

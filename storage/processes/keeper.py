@@ -30,12 +30,12 @@ from storage.data_folder import StorageFolder
 from storage.device.probe import fail_deadly
 from storage.duties.budget import Budget
 from storage.duties.duty import Duties
-from storage.duties.leader import is_leader
 from storage.fleet.agreement import Fingerprints
 from storage.fleet.container_mover import ContainerMover
 from storage.fleet.fence import Fence
 from storage.fleet.healer import Healer
 from storage.fleet.mover import Mover
+from storage.fleet.progress_duty import ProgressDuty
 from storage.fleet.registrar import Registrar
 from storage.fleet.reweighting import Reweighting
 from storage.importer import runner
@@ -46,12 +46,12 @@ from storage.ledger.copy_count import Stock
 from storage.ledger.ledger import Ledger
 from storage.ledger.polling import poll_ledger
 from storage.metrics import DEVICE_SHARDS, IMPORTS, KEEPER_ACTIONS
-from storage.model.container import ContainerRecord
-from storage.model.event import EXPIRATION, TRANSITION, occasion
+from storage.model.event import EXPIRATION, occasion
 from storage.model.features import NAMES
 from storage.node.node import KEEPER_SLOT, Node, open_node
 from storage.node.report import ask_supervisor
 from storage.processes.feature_duty import follow_record
+from storage.processes.keeper_lifecycle import LifecycleJobs
 from storage.processes.keeper_metrics import (
     report_audits,
     report_duties,
@@ -62,7 +62,6 @@ from storage.processes.keeper_metrics import (
 )
 from storage.processes.keeper_options import KeeperOptions
 from storage.processes.keeper_rounds import Rounds, Work
-from storage.proxy.multipart.multipart import Multipart, MultipartSettings
 from storage.proxy.payloads.fanout import FAILURES
 from storage.reaper.due import settle_due
 from storage.reaper.parts import PartSweeper
@@ -74,8 +73,6 @@ from storage.s3.events.delivery import Delivery
 from storage.s3.events.feed import Feed
 from storage.s3.events.notifier import Notifier
 from storage.s3.inventory.worker import InventoryWorker
-from storage.s3.lifecycle.transitions import TransitionWorker
-from storage.s3.lifecycle.worker import Lifecycle
 from storage.s3.replication.existing import ExistingObjects
 from storage.s3.settings import S3Settings
 from storage.settings import StorageSettings
@@ -166,7 +163,6 @@ class Keeper:
         self._world = context.world
         self._settings = context.config[StorageSettings]
         self._s3_settings = context.config[S3Settings]
-        self._multipart_settings = context.config[MultipartSettings]
         self._node = node
         self._budget = Budget(
             context.world.clock,
@@ -181,6 +177,9 @@ class Keeper:
             self._budget,
             self._settings.audit_bytes_per_s_max,
         )
+        self._lifecycle = LifecycleJobs(
+            context, node, self._rounds, self.duties["lifecycle"], self._count
+        )
         self._metrics = context.metrics
         self._actions = context.metrics.counter(KEEPER_ACTIONS)
         self._facts: dict[str, object] = {}
@@ -193,6 +192,7 @@ class Keeper:
         self._reconstruction: ReconstructionDuty | None = None
         self._ask = ask_supervisor(context.world, DataFolder(context.data))
         self._mover = Mover(context.world, node, StorageFolder(context.data).rings, self._ask)
+        self._progress = ProgressDuty(context.world, node, self._ask)
         self.reweighting = Reweighting(
             context.world, node, self._ask, self._settings.reweight_interval_s
         )
@@ -231,8 +231,10 @@ class Keeper:
             rings["repair"] = self._healer.state.facts()
         if self._replication is not None:
             rings["complete"] = self._replication.report_complete()
+            rings["replicated_bytes"] = self.duties["replicator"].spent_bytes
         if self._reconstruction is not None:
             rings["swept"] = self._reconstruction.swept
+            rings["reconstructed_bytes"] = self._reconstruction.repairs.made_bytes
         if self._mover.waiting:
             rings["rings_wait"] = self._mover.waiting
         if self.reweighting.obstacle:
@@ -249,6 +251,7 @@ class Keeper:
         return {
             **actions,
             **rings,
+            **self._progress.status(),
             MEASURES: {
                 "verified_s": list(self.audit_ages.verified_s.items()),
                 "distant_zones": self._settings.distant_zones,
@@ -306,11 +309,12 @@ class Keeper:
         yield "expirer", self.settle_due
         yield "reaper", self.reap
         yield "sweeper", self.sweep_parts
-        yield "lifecycle", self.apply_lifecycle
-        yield "lifecycle", self.apply_transitions
+        yield "lifecycle", self._lifecycle.apply_lifecycle
+        yield "lifecycle", self._lifecycle.apply_transitions
         yield "messenger", self.deliver_events
         yield "mover", self.move_containers
         yield "mover", self.reweighting.run
+        yield "mover", self._progress.run
         yield "messenger", self.replicate_existing
         yield "messenger", self._rules.run
         yield "messenger", self.site.run
@@ -383,49 +387,6 @@ class Keeper:
             self._count("parts_swept", await sweeper.run_once())
 
         await self._every(self._options.sweep_interval_s, once)
-
-    async def apply_lifecycle(self) -> None:
-        """The lifecycle worker: carry out what S3's lifecycle rules ask for now, in all buckets."""
-        occasion.set(EXPIRATION)
-        store, settings = self._node.store, self._s3_settings
-        multipart = Multipart(self._world, self._node.clock, store, self._multipart_settings)
-        lifecycle = Lifecycle(self._world, store, multipart, settings.lifecycle_day_s)
-
-        async def once() -> None:
-            is_complete = False
-            while not is_complete:
-                changed = self._node.follower.changed
-                with self._node.epochs.request():
-                    report = await lifecycle.run_once(is_interrupted=changed.is_set)
-                self._count("lifecycle_expired", report.expired)
-                self._count("lifecycle_removed", report.removed)
-                self._count("lifecycle_aborted", report.aborted)
-                is_complete = report.is_complete
-                await trio.lowlevel.checkpoint()
-
-        await self._every(settings.lifecycle_interval_s, once, is_long=True)
-
-    async def apply_transitions(self) -> None:
-        """The transition worker: move objects to the storage classes that lifecycle rules name."""
-        occasion.set(TRANSITION)
-        node, settings = self._node, self._s3_settings
-
-        def is_ours(bucket: ContainerRecord) -> bool:
-            voters = node.placement.container(node.store.hasher(bucket.account, bucket.name))
-            return is_leader(voters, node.replicas)
-
-        spend = self.duties["lifecycle"].spend
-        worker = TransitionWorker(
-            self._world, node.store, node.epochs, is_ours, spend, settings.lifecycle_day_s
-        )
-
-        async def once() -> None:
-            report = await worker.run_once()
-            self._count("lifecycle_moved", report.moved)
-            self._count("lifecycle_moved_bytes", report.moved_bytes)
-            self._count("lifecycle_postponed", report.failed)
-
-        await self._every(settings.lifecycle_interval_s, once, is_long=True)
 
     async def deliver_events(self) -> None:
         """The messenger: report events in buckets to their targets."""

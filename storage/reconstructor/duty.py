@@ -60,7 +60,7 @@ class ReconstructionDuty:
         self.swept = 0
         self.short = 0
         voters = node.store.records.context.voters
-        repairs = Repairs(
+        self.repairs = repairs = Repairs(
             node.store.time,
             node.placement,
             voters,

@@ -104,14 +104,18 @@ async def test_servers_are_migrated_evacuated_and_drained(cloud, tmp_path):
 @pytest.mark.long
 async def test_a_failed_device_is_on_every_page_and_its_usage_on_none(cloud, monkeypatch, tmp_path):
     async def find_status():
-        return fleet(SHORT, failed=[1], silent=[3], guard="x", reason="2 failure domains are down")
+        status = fleet(SHORT, [1], [3], guard="x", reason="2 failure domains are down")
+        sizes = {"moved_bytes": 2 * 10**9, "total_bytes": 8 * 10**9}
+        status["rings"]["progress"] = sizes | {"bytes_per_s": 5 * 10**7, "remaining_s": 120}
+        return status
 
     async def replace(_running, device, is_preview):
         slot = {"data": "/srv/my cloud", "folder": f"/srv/my cloud/devices/{device}"}
         return PREVIEW | slot
 
     async def drain(_running, _devices, is_preview):
-        return PREVIEW | {"free_bytes": 2}
+        space = {"device": 0, "total_bytes": 10**12, "used_bytes": 0, "used_bytes_after": 10**11}
+        return PREVIEW | {"devices": [space], "shortage": "device 0 would be nearly full"}
 
     async def ledger(_running):
         return {**SHORT, "rings": []}
@@ -126,6 +130,8 @@ async def test_a_failed_device_is_on_every_page_and_its_usage_on_none(cloud, mon
         assert all(one["data"] == tmp_path for one in atoll_commands(page))
     nodes = (await get("operator/nodes")).says("can lose 2", "on hold: 2 failure", "3 TB free")
     assert nodes.text.count("1 TB of 4 TB") == 2
+    nodes.says("2 GB of 8 GB moved at 50 MB/s, about 2 minutes left")
+    (await get("operator/nodes/drain?devices=1")).says("too little free", "Device 0 1 TB 0% 10%")
     assert "3 TB of" not in nodes.text
     preview = (await nodes.follow("Replace device 1")).says("/srv/my cloud/devices/1 on the node")
     (command,) = atoll_commands(preview)

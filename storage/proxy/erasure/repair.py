@@ -117,7 +117,7 @@ class Repairs:
         self._resend_ms_max = 1000 * RESENDS_MAX * deadline_s
         self._deadline_s = deadline_s
         self._pace = pace
-        self.made = 0
+        self.made = self.made_bytes = 0
 
     async def settle(self, debt: FragmentDebt) -> Finding:
         """Find out whether a write counts, then repair or remove its fragments. Safe to repeat.
@@ -358,6 +358,7 @@ class Repairs:
                     await uploads[number].write(piece)
                 except FAILURES:
                     uploads.pop(number).abandon()
+            self.made_bytes += len(uploads) * layout.piece_bytes_of(segment)
             moved = layout.data_count + len(numbers)
             await self._pace.spend(moved * layout.piece_bytes_of(segment))
 

@@ -127,9 +127,9 @@ def test_a_change_waits_for_those_who_go_by_older_rings() -> None:
     nodes = standing(rings, {}, 5)
     assert next_step(rings, placement, nodes).next is not None
     nodes[address(2)] = NodeFacts(epoch=0, complete={}, held={})
-    assert "older rings" in next_step(rings, placement, nodes).waiting
+    assert "from before this step" in next_step(rings, placement, nodes).waiting
     nodes |= {address(2): None, address(3): None}
-    assert "too few voters" in next_step(rings, placement, nodes).waiting
+    assert "lack a majority" in next_step(rings, placement, nodes).waiting
     nodes = standing(rings, {}, 5) | {address(4): None}
     assert next_step(rings, placement, nodes).waiting == "device 4 is silent"
 
@@ -143,7 +143,7 @@ def test_a_device_leaves_when_it_has_handed_on_what_it_held() -> None:
         assert step.next is not None
         rings = open_rings(step.next, "test")
     placement = rings.placement()
-    assert "7 things" in next_step(rings, placement, standing(rings, held, 4)).waiting
+    assert "(7 left)" in next_step(rings, placement, standing(rings, held, 4)).waiting
     held.clear()  # its process may be back in a moment
     silent = standing(rings, held, 4)
     assert "1 is silent" in next_step(rings, placement, silent).waiting

@@ -7,7 +7,7 @@ from functools import partial
 import pytest
 import trio
 
-from storage.fleet import devices
+from storage.fleet import devices, move_sizes
 from storage.fleet.reweighting import Reweighting
 from storage.model.errors import UnavailableError
 from storage.node.running import Running
@@ -77,7 +77,7 @@ def test_a_former_leader_does_not_report_what_it_waited_for():
 
 def test_a_new_device_gets_a_lower_weight_without_a_scan_of_sizes(monkeypatch):
     """The scan can take longer than the device needs to become full."""
-    monkeypatch.setattr(devices, "_sizes_on", lambda *_: trio.sleep_forever())
+    monkeypatch.setattr(move_sizes, "_sizes_on", lambda *_: trio.sleep_forever())
 
     async def story(scene):
         await lower_weight(scene, await add_heavy_device(scene))

@@ -1,0 +1,86 @@
+"""Asks the devices how many bytes the copies and fragments have that a change moves."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from contextlib import suppress
+
+import trio
+
+from atoll.errors import OperatorError
+from storage.device.sizes import RANGES_MAX, payload_bytes
+from storage.model.index import IndexFailedError
+from storage.model.sums import position_of, range_numbers
+from storage.node.node import Node
+from storage.node.peers import SIZES
+from storage.node.planning import Arrival, Plan
+from storage.placement.node_file import rpc_address
+from storage.placement.voters import of_range
+from storage.rpc.errors import RpcError
+
+SIZES_DEADLINE_S = 60.0
+SIZES_TRIES = 2
+
+
+async def incoming_bytes(node: Node, plan: Plan) -> Counter[int]:
+    """Return how many bytes of payload each device receives; raises as `measure_arrivals`."""
+    incoming: Counter[int] = Counter()
+    for arrival, size_bytes in (await measure_arrivals(node, plan)).items():
+        incoming[arrival.device] += size_bytes
+    return incoming
+
+
+async def measure_arrivals(node: Node, plan: Plan, device: int | None = None) -> dict[Arrival, int]:
+    """Return the payload bytes of each copy or fragment of objects that a plan moves.
+
+    Args:
+        device: count what this device holds, instead of what the current voters hold.
+
+    Raises:
+        OperatorError: no device of a partition reports its size.
+    """
+    measured: dict[Arrival, int] = {}
+    for policy in node.follower.rings.policies.all:
+        partitions = 1 << plan.power[policy.ring_name]
+        voters = node.placement.voters_of_objects(policy.number)
+        arrivals = [one for one in plan.arrivals if one.ring == policy.ring_name]
+        moving = {one.partition for one in arrivals}
+        groups: dict[tuple[int, ...], list[int]] = defaultdict(list)
+        for number in range_numbers(partitions):
+            if position_of(number, partitions) in moving:
+                groups[of_range(voters, number) if device is None else (device,)].append(number)
+        sizes: Counter[int] = Counter()
+        for devices, ranges in groups.items():
+            for at in range(0, len(ranges), RANGES_MAX):
+                batch = ranges[at : at + RANGES_MAX]
+                reported = await _sizes_on(node, devices, policy.number, batch)
+                for number, size_bytes in zip(batch, reported, strict=True):
+                    sizes[position_of(number, partitions)] += size_bytes
+        shares = policy.data_count if policy.is_erasure else 1
+        measured |= {one: sizes[one.partition] // shares for one in arrivals}
+    return measured
+
+
+async def _sizes_on(
+    node: Node, devices: tuple[int, ...], policy: int, ranges: list[int]
+) -> list[int]:
+    """Return the sizes of ranges, as reported by the first of their devices that answers."""
+    for device in devices:
+        local = node.local.by_number.get(device)
+        if local is not None and local.replica.failed is None:
+            await trio.lowlevel.checkpoint()  # a keeper has other duties
+            with suppress(IndexFailedError), local.index.snapshot() as snapshot:
+                return [payload_bytes(snapshot, policy, one) for one in ranges]
+    failure = ""
+    for device in (
+        sorted(devices, key=lambda one: not node.replicas[one].is_reachable) * SIZES_TRIES
+    ):
+        try:
+            peer = node.peers.known[rpc_address(node.follower.rings.devices[device])].peer
+            reply = await peer.call(SIZES, (device, policy, ranges), SIZES_DEADLINE_S)
+        except (KeyError, RpcError) as error:
+            failure = f"device {device} does not report its sizes: {error}"
+            continue
+        sizes: list[int] = reply.value
+        return sizes
+    raise OperatorError(failure)

@@ -1,0 +1,111 @@
+"""The keeper's duty to measure a running change of the rings, on the node that leads it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import replace
+
+import trio
+
+from atoll.errors import OperatorError
+from atoll.log import get_logger
+from atoll.world import World
+from storage.fleet.mover import PASSING, leads
+from storage.fleet.progress import PACE, PROGRESS, Amounts, Pace, ProgressMeter, copy_counters
+from storage.node.change import is_cancelled
+from storage.node.node import Node
+from storage.node.report import Ask, ask_nodes
+from storage.placement.rings import Rings
+from storage.placement.rings_file import Stage
+
+INTERVAL_S = 2.0
+log = get_logger()
+
+
+class ProgressDuty:
+    """Measures what a change has to move, and then follows the counters of all keepers.
+
+    Args:
+        ask: asks this node's supervisor.
+    """
+
+    def __init__(self, world: World, node: Node, ask: Ask) -> None:
+        self._world = world
+        self._node = node
+        self._ask = ask
+        self._meter: ProgressMeter | None = None
+        self._target: object = None
+        self._pace = Pace()
+
+    def status(self) -> Mapping[str, object]:
+        """Return the entries for the keeper's status."""
+        status: dict[str, object] = {} if self._pace == Pace() else {PACE: self._pace._asdict()}
+        if self._meter is not None and self._target == _target_of(self._node.follower.rings):
+            status[PROGRESS] = self._meter.facts()
+        return status if leads(self._node) else {}
+
+    async def run(self) -> None:
+        """Measure until cancelled."""
+        follower, clock = self._node.follower, self._world.clock
+        try:
+            while True:
+                has_rested = follower.rings.file.stage is Stage.REST
+                while follower.rings.file.stage is Stage.REST:
+                    await follower.changed.wait()
+                began_s, target = clock.monotonic_s(), _target_of(follower.rings)
+                await self._sample_until_rest()
+                # Only a change that was seen from start to end says how long the next will take.
+                if has_rested and self._meter is not None and self._target == target:
+                    self._pace = self._meter.pace(clock.monotonic_s() - began_s, self._pace)
+                self._meter = None
+        finally:
+            self._meter = None
+
+    async def _sample_until_rest(self) -> None:
+        while True:
+            await trio.sleep(INTERVAL_S)
+            if self._node.follower.rings.file.stage is Stage.REST:
+                return
+            try:
+                await self.run_once()
+            except (*PASSING, OperatorError) as error:
+                log.info("cannot measure the ring change; will retry", reason=str(error))
+
+    async def run_once(self) -> None:
+        """Take one sample."""
+        node, rings = self._node, self._node.follower.rings
+        target, meter = _target_of(rings), self._meter
+        if target is None or not leads(node):
+            self._meter = None
+            return
+        if meter is None or target != self._target:
+            meter = await self._create_meter(rings)
+        reports = await ask_nodes(node.identity, rings, node.peers, self._ask)
+        is_filled = rings.file.stage is not Stage.FILLING
+        meter.record(self._world.clock.monotonic_s(), copy_counters(reports), is_filled=is_filled)
+        self._meter, self._target = meter, target
+
+    async def _create_meter(self, rings: Rings) -> ProgressMeter:
+        from storage.fleet.move_sizes import measure_arrivals  # only now, because it loads numpy
+        from storage.node.planning import running_plan
+
+        plan = await self._world.threads.run(running_plan, rings)
+        sizes = await measure_arrivals(self._node, plan)
+        coded = {policy.ring_name for policy in rings.policies.all if policy.is_erasure}
+        copies = [one for one, size_bytes in sizes.items() if size_bytes and one.ring not in coded]
+        copies_bytes, arrived_bytes = sum(sizes[one] for one in copies), 0
+        # Count what has arrived already, so that a new leader does not start at zero.
+        for number in sorted({one.device for one in copies}):
+            own = replace(plan, arrivals=tuple(one for one in copies if one.device == number))
+            with suppress(OperatorError):  # the status names a newcomer that is silent
+                arrived_bytes += sum((await measure_arrivals(self._node, own, number)).values())
+        total = Amounts(copies_bytes, sum(sizes.values()) - copies_bytes)
+        return ProgressMeter(total, Amounts(copies=arrived_bytes))
+
+
+def _target_of(rings: Rings) -> object:
+    """Return a value that identifies the running change in all its steps; None if there is none."""
+    if rings.file.stage is Stage.REST or is_cancelled(rings.file):
+        return None
+    return {name: ring.checksum for name, ring in rings.target.items()}

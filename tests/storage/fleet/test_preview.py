@@ -1,0 +1,197 @@
+"""The preview of a change of the rings, its refusal for lack of space, and its progress."""
+
+from dataclasses import replace
+
+import pytest
+import trio
+
+from atoll.errors import OperatorError
+from storage.device.space import DeviceSpace
+from storage.duties.duty import Duty
+from storage.fleet import devices, progress_duty
+from storage.fleet.device_cli import carry_out
+from storage.fleet.devices import Change
+from storage.fleet.preview import ask_reports
+from storage.fleet.progress import (
+    STEPS_S,
+    Amounts,
+    Narrator,
+    ProgressMeter,
+    copy_counters,
+    progress_text,
+    reported_pace,
+    reported_progress,
+)
+from storage.fleet.removal import plan_removal
+from storage.fleet.space import find_shortage, predict_fullness
+from storage.fleet.status import rings_lines
+from storage.node.change import NodeFacts, cancel, next_step
+from storage.node.planning import plan_change, remove_devices, running_plan, with_follow_ups
+from storage.placement.rings import open_rings
+from storage.placement.rings_file import Stage
+from storage.simulation import machine
+from storage.simulation.cluster import Shape
+from tests.storage.fleet.fleet_samples import CLUSTER_ID, add, address, begin, first_rings
+from tests.storage.fleet.test_healer import PAYLOAD, play
+
+MIB = 2**20
+
+
+def disks(*free):
+    return {number: DeviceSpace(f"disk {number}", 100, one, 2) for number, one in enumerate(free)}
+
+
+@pytest.mark.parametrize(
+    ("incoming", "outgoing", "spaces", "new", "expected"),
+    [
+        ({1: 38}, {0: 38}, disks(50, 50), (), ""),
+        ({1: 39}, {0: 39}, disks(50, 50), (), "device 1 would be nearly full"),
+        ({1: 49}, {0: 49}, disks(50, 50), (), "device 1 would run out of space"),
+        # A full cluster can be relieved, although its old devices receive a few partitions.
+        ({0: 5, 1: 90}, {0: 95}, disks(1, 100), (1,), ""),
+        ({1: 99}, {0: 99}, disks(1, 100), (1,), "device 1 would run out of space"),
+        # Within one file system, the data exists twice for a while.
+        ({1: 3}, {0: 3}, dict.fromkeys((0, 1), *disks(5).values()), (), ""),
+        ({1: 4}, {0: 4}, dict.fromkeys((0, 1), *disks(5).values()), (), "device 1 would run out"),
+    ],
+)
+def test_only_a_change_that_fills_a_device_is_refused(incoming, outgoing, spaces, new, expected):
+    shortage = find_shortage(incoming, outgoing, spaces, new)
+    assert shortage.startswith(expected)
+    assert bool(shortage) == bool(expected)
+
+
+def test_fullness_counts_what_a_file_system_receives_and_gives_up():
+    spaces = disks(50, 80) | {2: disks(50, 80)[1]}
+    predicted = predict_fullness({1: 10, 2: 25}, {0: 30, 2: 5}, spaces)
+    assert [(one.used_bytes, one.used_bytes_after) for one in predicted] == [
+        (50, 20),
+        (20, 50),
+        (20, 50),
+    ]
+
+
+@pytest.mark.slow
+def test_a_preview_covers_all_changes_that_a_removal_takes():
+    rings = first_rings(5)
+    first = plan_change(rings, CLUSTER_ID, remove_devices([0, 1]), 0)
+    assert running_plan(open_rings(first.file, "test")).arrivals == first.arrivals
+    whole = with_follow_ups(first, 0)
+    stored = sum(one in (0, 1) for row in rings.by_name["objects-0"].rows for one in row)
+    moved = [one for one in whole.arrivals if one.ring == "objects-0" and one.source in (0, 1)]
+    assert (whole.rounds, len(moved)) == (2, stored)
+
+
+def finish(file):
+    while (rings := open_rings(file, "test")).file.stage is not Stage.REST:
+        epochs, empty = dict.fromkeys(rings.devices, file.epoch), dict.fromkeys(rings.devices, 0)
+        facts = NodeFacts(epoch=file.epoch, complete=epochs, held=empty)
+        file = next_step(rings, rings.placement(), dict.fromkeys(rings.members, facts)).next
+    return rings
+
+
+def test_a_drained_node_stays_a_member_but_one_whose_join_was_cancelled_does_not():
+    nodes = {address(number): number for number in range(5)}
+    drained = finish(replace(begin(first_rings(5), remove_devices([4])).file, nodes=nodes))
+    assert 4 not in drained.devices
+    assert address(4) in drained.members
+    joining = replace(begin(first_rings(4), lambda builder: add(builder, 4)).file, nodes=nodes)
+    assert address(4) not in finish(cancel(joining)).members
+
+
+def test_the_meter_follows_restarts_and_silent_nodes():
+    meter = ProgressMeter(Amounts(1000 * MIB, 200 * MIB), Amounts(100 * MIB))
+
+    def sample(now_s, *, is_filled=False, **counters):
+        amounts = {name: Amounts(a * MIB, b * MIB) for name, (a, b) in counters.items()}
+        meter.record(now_s, amounts, is_filled=is_filled)
+        return progress_text(meter.facts())
+
+    assert sample(0, a=(500, 7), b=(0, 0)) == "100.0 MiB of 1.2 GiB moved"
+    expected = f"200.0 MiB of 1.2 GiB moved at 10.0 MiB/s, about {100 + STEPS_S:.0f} s left"
+    assert sample(10, a=(600, 9)) == expected
+    assert sample(20, a=(40, 0), b=(60, 0)).startswith("300.0 MiB of 1.2 GiB moved at 10.0 MiB/s")
+    assert sample(60, a=(40, 0)) == "300.0 MiB of 1.2 GiB moved"
+    assert sample(70, a=(5000, 0)).startswith("1000.0 MiB of")
+    assert sample(80, is_filled=True, a=(5000, 300)) == "1.2 GiB of 1.2 GiB moved"
+
+
+def test_a_command_prints_new_activities_at_once_and_other_news_every_few_seconds():
+    narrator = Narrator()
+    seen = [(0, "joining", "a"), (1, "fenced", "b"), (2, "proving", ""), (3, "proving", "c")]
+    seen += [(8, "proving", "c"), (60, "proving", "c"), (61, "rest", "")]
+    assert [line for one in seen for line in narrator.lines(*one, None)] == [
+        "putting the new copies into use: a",
+        "verifying the new copies",
+        "verifying the new copies: c",
+    ]
+
+
+def test_reports_of_older_nodes_have_no_progress():
+    reports = {"old": {"roles": [{"role": "keeper", "status": {"rings": 3}}]}, "silent": None}
+    assert (copy_counters(reports), reported_progress(reports.values())) == ({}, None)
+    rings = {"epoch": 3, "stage": "proving", "waiting": "", "progress": None}
+    assert rings_lines(rings) == ["rings of epoch 3, verifying the new copies"]
+
+
+@pytest.mark.long
+def test_a_drain_that_does_not_fit_needs_force_and_reports_its_progress(monkeypatch, capsys):
+    monkeypatch.setattr(machine, "DUTIES", ("replicator", "reconstructor", "updater", "mover"))
+    monkeypatch.setattr(progress_duty, "INTERVAL_S", 0.5)
+
+    async def spend_slowly(self, size_bytes, operations=1, spend=Duty.spend):
+        async with turn:
+            await trio.sleep(2 * size_bytes / len(PAYLOAD))
+        await spend(self, size_bytes, operations)
+
+    async def ask_spaces(_):
+        size_bytes = 20 * len(PAYLOAD)
+        return {one: DeviceSpace(str(one), size_bytes, size_bytes // 6) for one in range(4)}
+
+    turn, seen = trio.Lock(), []
+    monkeypatch.setattr(Duty, "spend", spend_slowly)
+    monkeypatch.setattr(devices, "ask_spaces", ask_spaces)
+    monkeypatch.setattr(trio.to_thread, "run_sync", lambda _: trio.lowlevel.checkpoint())
+
+    async def watch(running):
+        while True:
+            seen.append(reported_progress((await ask_reports(running)).values()))
+            await trio.sleep(0.5)
+
+    async def drain(running):
+        change = await plan_removal(running, [1], print)
+        with pytest.raises(OperatorError, match=r"does not fit: device .* --force"):
+            await carry_out(change, {}, is_preview=False, as_json=False)
+        assert running.node.follower.rings.file.epoch == 0
+        preview = await change.preview()
+        assert [one.device for one in preview.devices] == [0, 2, 3]
+        growth = sum(one.used_bytes_after - one.used_bytes for one in preview.devices)
+        assert growth == preview.moved_bytes > 0
+        began_s = trio.current_time()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(watch, running)
+            await carry_out(change, {}, is_preview=False, as_json=False, force=True)
+            nursery.cancel_scope.cancel()
+        duration_s = trio.current_time() - began_s
+        await trio.sleep(3)
+        pace = reported_pace((await ask_reports(running)).values())
+        busiest_bytes = max(one.used_bytes_after - one.used_bytes for one in preview.devices)
+        predicted_s = pace.steps_s + busiest_bytes / pace.node_bytes_per_s
+        assert predicted_s == pytest.approx(duration_s, rel=0.25)
+        assert (await Change(running, lambda _: None).preview()).seconds == pace.steps_s
+        (total_bytes,) = {one["total_bytes"] for one in seen if one}
+        assert 0 <= total_bytes - preview.moved_bytes < len(PAYLOAD)  # the rings are an object too
+        moved = [one["moved_bytes"] for one in seen if one]
+        assert moved == sorted(moved)
+        assert len(set(moved)) > 3
+        assert moved[-1] == total_bytes
+
+    async def story(scene):
+        with trio.fail_after(200):
+            await scene.worker.command(drain)
+        assert 1 not in scene.rings.devices
+
+    play(Shape(4, 1, 3, 1), story)
+    printed = capsys.readouterr().out
+    for text in ("USED AFTER", "copying data: device", " KiB/s, about "):
+        assert text in printed
