@@ -14,6 +14,7 @@ from storage.model.errors import UnavailableError
 from storage.model.policies import Policy
 from storage.model.row import Counters
 from storage.node.node import Node
+from storage.node.readiness import quorum_share
 from storage.node.report import Ask, ask_nodes
 from storage.placement.voters import Placement
 
@@ -72,11 +73,7 @@ class ClusterView:
 
 def has_quorum(placement: Placement, up: Set[int], *, writes: bool) -> bool:
     """Return whether these devices are a majority of each partition, and enough for fragments."""
-    partitions = {voters for ring in placement.voters_of_all() for voters in ring}
-    return all(2 * len(up & set(voters)) > len(voters) for voters in partitions) and all(
-        len(up) >= (policy.acknowledged_min if writes else policy.data_count)
-        for policy in placement.erasure_policies
-    )
+    return quorum_share(placement, up, writes=writes) == 1
 
 
 def server_info(status: Mapping[str, Any], policy: Policy, usage: Counters) -> object:

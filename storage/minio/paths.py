@@ -5,6 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 PREFIX: Final = b"/minio/"
+LIVE_PATH: Final = b"/minio/health/live"
+"""Answers 200 as long as a worker runs, whatever the state of the cluster."""
 HEALTH_PATHS: Final = frozenset(
     b"/minio/health/" + name for name in (b"live", b"ready", b"cluster", b"cluster/read")
 )

@@ -225,7 +225,7 @@ def start_screen(
     users = read_users_file(folder.users, world)
     user = next(iter(users.values()), None)
     endpoint, authority = origin_of(config, listen), own_authority(config, folder.root)
-    lines = [ScreenLine("S3", endpoint, probe=f"{endpoint}/healthcheck")]
+    lines = [ScreenLine("S3", endpoint, probe=f"{endpoint}/minio/health/live")]
     if authority is not None:
         path = authority.relative_to(folder.root)
         hint = "import it into browsers; credentials.env names it for clients"

@@ -46,6 +46,7 @@ from storage.minio.app import MinioApp
 from storage.minio.cluster import ClusterView
 from storage.model.path import PathHasher
 from storage.node.node import Node
+from storage.node.readiness import Readiness
 from storage.node.report import ask_supervisor
 from storage.node.site_record import SiteGuard
 from storage.processes.front import Front
@@ -246,8 +247,7 @@ def _open(
         epochs=node.epochs,
         ids=ids,
     )
-    first = next(iter(users.values()), None)
-    cluster = _cluster_view(context, node)
+    first, cluster = next(iter(users.values()), None), _cluster_view(context, node)
     front = Front(
         swift,
         s3,
@@ -262,6 +262,7 @@ def _open(
         minio=MinioApp(s3, iam, principals.other_keys, cluster, first.account if first else ""),
         volumes=_volume_api(world, node),
         site=Primary(site, sources),
+        is_ready=Readiness(node).is_ready,
     )
     return _with_aliases(front, swift_settings, world), s3, first, Tenants(s3, tokens)
 

@@ -18,7 +18,7 @@ from atoll.browsers import is_visit, send_redirect
 from atoll.http import App, Receive, Scope, Send
 from atoll.metrics.access import ScrapeAccess
 from atoll.ticking import note_activity
-from storage.minio.paths import HEALTH_PATHS, METRICS_PAGES
+from storage.minio.paths import HEALTH_PATHS, LIVE_PATH, METRICS_PAGES
 from storage.minio.paths import PREFIX as MINIO_PREFIX
 from storage.model.timestamp import HybridClock
 from storage.s3.control import ACCOUNT_HEADER
@@ -29,6 +29,9 @@ from storage.swift.web.crossdomain import PATH as CROSS_DOMAIN
 METRICS_PATH: Final = b"/-/metrics"
 HEALTH_PATH: Final = b"/healthcheck"
 _MONITORING_PATHS: Final = HEALTH_PATHS | {HEALTH_PATH, METRICS_PATH, *METRICS_PAGES}
+_WITHOUT_CLOCK: Final = (b"", METRICS_PATH, LIVE_PATH)
+"""Served even if the clock is off, which a restart would not correct."""
+_NOT_READY: Final = b"This node cannot reach enough devices. Ask another one.\n"
 VOLUMES_PREFIX: Final = b"/-/volumes/"
 SITE_PREFIX: Final = b"/-/site/"
 _PREFIXES: Final = (
@@ -74,6 +77,7 @@ class Front:
         minio: MinIO's APIs, if enabled; it passes other requests on to S3.
         volumes: the remote API of standalone volumes.
         site: serves a standby site.
+        is_ready: tells whether the node can serve most requests; if not, `/healthcheck` fails.
     """
 
     def __init__(
@@ -91,7 +95,9 @@ class Front:
         minio: App | None = None,
         volumes: App | None = None,
         site: App | None = None,
+        is_ready: Callable[[], bool] = lambda: True,
     ) -> None:
+        self._is_ready = is_ready
         self._swift = swift
         self._volumes = s3 if volumes is None else volumes
         self._site = s3 if site is None else site
@@ -111,8 +117,10 @@ class Front:
         path = scope["raw_path"] if scope["type"] == "http" else b""
         if path not in _MONITORING_PATHS:
             note_activity()
-        if self._clock is not None and self._clock.drift_ms and path not in (b"", METRICS_PATH):
+        if self._clock is not None and self._clock.drift_ms and path not in _WITHOUT_CLOCK:
             await self._send(send, 503, b"This node's clock is off. Ask another one.\n")
+        elif path == HEALTH_PATH and self._fails_health_check(scope):
+            await self._send(send, 503, _NOT_READY)
         elif path.startswith(_PREFIXES) or path in _SWIFT_PATHS:
             if path.startswith(CONTROL_PREFIX) and ACCOUNT_HEADER in dict(scope["headers"]):
                 door = self._s3_control
@@ -137,6 +145,10 @@ class Front:
             await send_redirect(send, self._dashboard_url)
         else:
             await self._s3(scope, receive, send)
+
+    def _fails_health_check(self, scope: Scope) -> bool:
+        """Tell whether the node is not ready, unless the path names a bucket or an object."""
+        return not (self._is_ready() or self._is_s3(scope) or self._swift_claims(scope))
 
     def _is_s3(self, scope: Scope) -> bool:
         """Tell whether a request for one of Swift's paths is meant for S3."""

@@ -87,7 +87,7 @@ def prepare(config: Config, data: Path, world: World) -> Bootstrap:
     for index in () if is_running else range(len(nodes)):
         _prepare_node(config, data, world, index)
     others = [
-        ScreenLine(f"Node {number}", url, probe=f"{url}/healthcheck")
+        ScreenLine(f"Node {number}", url, probe=f"{url}/minio/health/live")
         for number, url in enumerate((origin_of(config, node.listen) for node in nodes[1:]), 2)
     ]
     lines = (screen[0], *others, *screen[1:])

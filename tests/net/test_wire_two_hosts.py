@@ -119,7 +119,7 @@ def test_guests_on_every_host_reach_the_cloud(tmp_path: Path) -> None:
     with two_hosts(tmp_path) as hosts, ExitStack() as stack:
         red = Project(hosts, stack, "red")
         for guest in (red.one, red.two):
-            for path in ("5000/identity/v3", "8080/healthcheck"):
+            for path in ("5000/identity/v3", "8080/minio/health/live"):
                 wait_for(lambda guest=guest, path=path: status(guest, path) == "200", PATIENCE_S)
             assert status(guest, "8080/-/metrics") in ("401", "403", "404")
 

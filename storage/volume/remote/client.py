@@ -97,7 +97,7 @@ class RemoteClient(VolumeClient):
         if len(self._urls) > 1:  # or a dead node would cost the whole deadline
             try:
                 async with self._connection(url, PROBE_S) as connection:
-                    await connection.request("GET", "/healthcheck", [])
+                    await connection.request("GET", "/minio/health/live", [])
             except HttpFailedError as error:
                 raise HttpUnreachableError(str(error)) from error
         headers = [("Authorization", f"Bearer {token}"), ("Content-Type", "application/json")]

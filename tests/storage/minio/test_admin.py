@@ -139,10 +139,11 @@ def test_a_truncated_message_is_refused(size):
 
 
 def test_every_partition_needs_a_majority():
-    placement = SimpleNamespace(voters_of_all=lambda: [[(0, 1, 2), (1, 2, 3)]], erasure_policies=[])
+    coded, rings = {}, [[(0, 1, 2), (1, 2, 3)]]
+    placement = SimpleNamespace(voters_of_all=lambda: rings, policies=[0], erasure=coded.get)
     assert has_quorum(placement, {1, 2}, writes=True)
     assert not has_quorum(placement, {0, 1}, writes=False)
-    placement.erasure_policies = [SimpleNamespace(data_count=2, acknowledged_min=3)]
+    coded[0] = SimpleNamespace(data_count=2, acknowledged_min=3)
     assert has_quorum(placement, {1, 2}, writes=False)
     assert not has_quorum(placement, {1, 2}, writes=True)
 

@@ -37,6 +37,7 @@ def test_metrics_go_only_to_a_folder_of_our_own(tmp_path, monkeypatch):
 @pytest.mark.parametrize(
     ("path", "activity"),
     [
+        ("/healthcheck", 0),
         ("/minio/health/cluster", 0),
         ("/minio/v2/metrics/cluster", 0),
         ("/minio/prometheus/metrics", 0),

@@ -99,4 +99,4 @@ async def test_clients_are_sent_away_meanwhile() -> None:
     assert [await ask(path) for path in (b"/v1/a", b"/bucket", b"/healthcheck")] == [200] * 3
     clock.drift_ms = -HOUR_MS
     assert [await ask(path) for path in (b"/v1/a", b"/bucket", b"/healthcheck")] == [503] * 3
-    assert await ask(METRICS_PATH) == 200
+    assert await ask(METRICS_PATH) == await ask(b"/minio/health/live") == 200
