@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -14,9 +14,12 @@ from atoll.errors import NotRunningError, OperatorError
 from atoll.world import World
 
 if TYPE_CHECKING:  # imported when the command runs, so that `atoll --help` is fast
+    from atoll.config import Config
     from storage.fleet.health import Reason
 
 DEADLINE_S = 60.0
+RECOUNT_S = 5.0
+"""For how long copies are counted again while the count contradicts the nodes' reports."""
 
 
 @click.command()
@@ -55,10 +58,8 @@ async def examine(world: World, data: Path) -> list[Reason]:
 
     from atoll.data_folder import DataFolder
     from atoll.supervisor.answer import ask
-    from storage.durability_cli import read_stock
     from storage.fleet import health
     from storage.fleet.status_query import look_at_fleet
-    from storage.ledger.opened import open_below
     from storage.node.running import find_node, read_config
     from storage.settings import StorageSettings
 
@@ -77,8 +78,7 @@ async def examine(world: World, data: Path) -> list[Reason]:
             fleet = await look_at_fleet(world, root, config)
             reasons += health.check_fleet(fleet, config[StorageSettings].clock_drift_ms_max / 1000)
             reasons += health.check_failover(roles, len(fleet["nodes"]))
-            with open_below(world, data) as opened:
-                reasons += health.check_copies(await read_stock(world, data, opened))
+            reasons += await _count_copies(world, data, root, config, fleet)
         except* (OperatorError, OSError, trio.TooSlowError) as group:
             error: BaseException = group
             while isinstance(error, BaseExceptionGroup):
@@ -87,3 +87,30 @@ async def examine(world: World, data: Path) -> list[Reason]:
             reasons.append(health.critical("unknown", f"the cluster cannot be examined: {cause}"))
         return reasons
     return [*reasons, health.critical("unknown", f"no answer within {DEADLINE_S:.0f} s")]
+
+
+async def _count_copies(
+    world: World, data: Path, root: Path, config: Config, fleet: dict[str, Any]
+) -> list[Reason]:
+    """Return the findings of a count of copies that agrees with the nodes' reports.
+
+    Other nodes refuse a count whose rings have become outdated, and a busy one may connect late.
+    """
+    import trio
+
+    from storage.durability_cli import read_stock
+    from storage.fleet.health import check_copies
+    from storage.fleet.status_query import look_at_fleet
+    from storage.ledger.opened import open_below
+
+    deadline = trio.current_time() + RECOUNT_S
+    while True:
+        with open_below(world, data) as opened:
+            stock = await read_stock(world, data, opened)
+        devices = opened.rings.devices
+        missed = stock.silent & {one for one in devices if not opened.node.owns(devices[one])}
+        if missed & set(fleet["readable_devices"]) or (missed and (stock.unreadable or stock.lost)):
+            fleet = await look_at_fleet(world, root, config)  # a node may have come or gone
+        unreached = missed & set(fleet["readable_devices"])
+        if not unreached or trio.current_time() >= deadline:
+            return list(check_copies(stock, unreached))

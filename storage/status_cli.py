@@ -81,7 +81,7 @@ def _examine(answer: dict[str, Any], world: World, folder: DataFolder) -> list[R
         return [health.critical("unknown", f"the cluster cannot be examined: {error}"), *processes]
     answer |= {"fleet": fleet, "warnings": [warning] if warning else []}
     return [
-        *health.check_objects(fleet["durability"]),
+        *health.check_counts(fleet),
         *health.check_fleet(fleet, config[StorageSettings].clock_drift_ms_max / 1000),
         *health.check_failover(answer["roles"], len(fleet["nodes"])),
         *services,

@@ -24,6 +24,7 @@ BLOCKING: Final = frozenset(
     (
         *("node_down", "node_trouble", "process_down", "device_down", "device_filling"),
         *("copies_missing", "volume_short", "volumes_unknown", "adding_replicas", "dispersion"),
+        "devices_unreached",
     )
 )
 """The warnings with which the outage of one more node may cost a majority."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from enum import IntEnum
 from typing import Any, NamedTuple
 
@@ -45,8 +45,16 @@ def _warning(check: str, message: str) -> Reason:
     return Reason(Severity.WARNING, check, message)
 
 
-def check_copies(stock: Stock) -> Iterator[Reason]:
-    """Yield what is wrong with the copies of objects and volumes."""
+def check_copies(stock: Stock, unreached: Collection[int] = ()) -> Iterator[Reason]:
+    """Yield what is wrong with the copies of objects and volumes.
+
+    Args:
+        stock: a count by this command.
+        unreached: the devices that it missed, although their own nodes can read them.
+    """
+    if unreached:
+        yield _unreached("this command", unreached)
+        return
     yield from check_objects(stock.summary())
     for volume, copies in sorted(stock.open.short.items()):
         if copies:
@@ -55,6 +63,18 @@ def check_copies(stock: Stock) -> Iterator[Reason]:
             yield critical("volume_lost", f"recent writes to volume {volume} have no readable copy")
     if stock.open.unknown:
         yield _warning("volumes_unknown", f"volumes cannot be checked: {stock.open.unknown}")
+
+
+def check_counts(fleet: Mapping[str, Any]) -> Iterator[Reason]:
+    """Yield what is wrong with the copies of objects, according to the keepers of a fleet."""
+    yield from check_objects(fleet["durability"])
+    for name, devices in fleet["unreached_devices"].items():
+        yield _unreached(f"node {name}", devices)
+
+
+def _unreached(counter: str, devices: Collection[int]) -> Reason:
+    message = f"{counter} could not count copies, because running devices did not answer it"
+    return _warning("devices_unreached", f"{message}: {', '.join(map(str, sorted(devices)))}")
 
 
 def check_objects(counts: Mapping[str, Any]) -> Iterator[Reason]:

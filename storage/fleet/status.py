@@ -10,6 +10,7 @@ from atoll.releases import recognize
 from atoll.status import MEASURES, progress_text
 from storage.fleet import progress
 from storage.fleet.agreement import disagreements
+from storage.fleet.copy_verdict import weigh_counts
 from storage.fleet.repair_status import repair_findings, repair_status
 from storage.fleet.slow_parts import slow_findings
 from storage.fleet.upgrade_status import upgrade_status, waiting_lines
@@ -49,8 +50,10 @@ def fleet_status(
         roster.name(at): keeper_status(one).get(MEASURES, {}) for at, one in reports.items()
     }
     prints = {name: one["settings"] for name, one in measures.items() if "settings" in one}
-    told = [one for one in map(_durability, reports.values()) if one]
-    worst: Mapping[str, Any] = max(told, key=lambda one: int(one["short"]), default={})
+    copies = weigh_counts(
+        {address: keeper_status(one).get("durability", {}) for address, one in reports.items()},
+        {one["device"]: one["node"] for one in devices if one["state"] in (UP, FILLING)},
+    )
     return {
         "cluster": rings.file.cluster_id,
         "rings": _rings(rings, reports, roster),
@@ -71,8 +74,10 @@ def fleet_status(
             (keeper_status(one).get("backup_problems", []) for one in reports.values()), key=len
         ),
         "replication_lags": _worst_lags(keepers),
-        "under_replicated": worst.get("short"),
-        "durability": worst,
+        "under_replicated": copies.worst.get("short"),
+        "durability": copies.worst,
+        "readable_devices": sorted(copies.readable),
+        "unreached_devices": {roster.name(at): some for at, some in copies.unreached.items()},
         "outbox": sum(one["outbox"] for one in devices),
         "quarantined": sum(one["quarantined"] for one in devices),
     }
@@ -88,12 +93,6 @@ def lag_text(lag: Mapping[str, Any]) -> str:
     """Format an entry of `replication_lags`."""
     text = f"{lag['subject']} is {lag['lag_s']:.0f} s behind, with a backlog of {lag['backlog']:,}"
     return f"{text}: {lag['problem']}" if lag["problem"] else text
-
-
-def _durability(report: Report | None) -> Mapping[str, Any]:
-    """Return what a node's keeper last read from the ledger."""
-    found: Mapping[str, Any] = keeper_status(report).get("durability", {})
-    return found
 
 
 def _rings(rings: Rings, reports: Mapping[str, Report | None], roster: Roster) -> dict[str, Any]:

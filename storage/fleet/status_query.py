@@ -17,10 +17,10 @@ from atoll.world import World
 from storage.data_folder import StorageFolder
 from storage.fleet.status import fleet_status
 from storage.node.peers import Peers
-from storage.node.report import Report, ask_nodes, ask_supervisor
+from storage.node.report import Ask, Report, ask_nodes, ask_supervisor
 from storage.placement.epochs import Epochs
-from storage.placement.node_file import read_node
-from storage.placement.rings import read_rings
+from storage.placement.node_file import NodeIdentity, read_node
+from storage.placement.rings import Rings, read_rings
 from storage.rpc.settings import RpcSettings
 
 
@@ -67,16 +67,25 @@ async def read_reports(world: World, data: Path, config: Config) -> Fleet:
     async with together() as nursery:
         if identity.address:
             nursery.start_soon(peers.run)
-            await peers.meet_all()
         ask = ask_supervisor(world, DataFolder(data))
         try:
-            reports = await ask_nodes(identity, rings, peers, ask)
+            reports, status = await _ask_fleet(identity, rings, peers, ask)
+            count = status["durability"]
+            if None in reports.values() and (count.get("unreadable") or count.get("lost")):
+                # A node that is merely slow must not confirm a loss.
+                reports, status = await _ask_fleet(identity, rings, peers, ask)
         except (ConnectionError, trio.TooSlowError) as error:
             raise OperatorError(
                 f"the node on {data} does not respond; it may be starting or stopping"
             ) from error
-        clocks = {at: known.clock_ahead_s for at, known in peers.known.items()}
-        status = fleet_status(rings, reports, {identity.address: 0.0, **clocks})
         nursery.cancel_scope.cancel()
     status |= {"cluster": cluster.cluster_id, "is_rotating_keys": cluster.is_rotating}
     return Fleet(reports, status)
+
+
+async def _ask_fleet(identity: NodeIdentity, rings: Rings, peers: Peers, ask: Ask) -> Fleet:
+    if identity.address:
+        await peers.meet_all()
+    reports = await ask_nodes(identity, rings, peers, ask)
+    clocks = {at: known.clock_ahead_s for at, known in peers.known.items()}
+    return Fleet(reports, fleet_status(rings, reports, {identity.address: 0.0, **clocks}))

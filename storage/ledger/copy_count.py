@@ -270,6 +270,7 @@ class Stock:
         silent: devices that did not answer; what they may hold is not counted.
         unreadable: how many partitions lie on silent devices only; they also count as short.
         open: the open segments of volumes; only commands count these.
+        epoch: the epoch of the rings by which the ledger has counted.
     """
 
     rings: list[RingStock] = field(default_factory=list)
@@ -277,6 +278,7 @@ class Stock:
     silent: set[int] = field(default_factory=set)
     unreadable: int = 0
     open: OpenStock = field(default_factory=OpenStock)
+    epoch: int = 0
 
     @property
     def short(self) -> int:
@@ -299,6 +301,7 @@ class Stock:
                 str(distance): count for distance, count in sorted(self.distances.items())
             },
             "silent": sorted(self.silent),
+            "epoch": self.epoch,
         }
 
     def facts(self) -> dict[str, object]:

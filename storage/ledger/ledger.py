@@ -5,7 +5,8 @@ of ranges, which change in the same transactions as the entries; the dates of ve
 list of records that lack their payload. If all devices that hold a range report the same sums, each
 of them has a copy, and no entry need be read. If they differ, the entries are counted one by one.
 
-A device that does not answer counts as having no copies: what cannot be seen is not proven.
+A device that does not answer counts as having no copies: what cannot be seen is not proven. It is
+asked again first, because its answer may only have been late.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ from storage.ledger.copy_count import (
 from storage.ledger.entries import collections_of, fragments_of, marks_of
 from storage.model.collections import Collections
 from storage.model.sums import position_of, ring_key
-from storage.placement.voters import Placement, RingSize, of_range
+from storage.placement.voters import OfRanges, Placement, RingSize, of_range
 from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
 
@@ -47,6 +48,7 @@ class _Ring(NamedTuple):
     key: bytes
     size: RingSize
     shapes: Sequence[Shape]
+    voters: OfRanges
     kind: Collections | None
 
 
@@ -88,21 +90,26 @@ class Ledger:
         """
         doubts: _Doubts = {}
         counts: _Counts = {}
+        silent: set[int] = set()
         for look in range(LOOKS_MAX):
             if look:
                 await trio.sleep(LOOK_AGAIN_S)
             before, doubts = doubts, {}
             stock = await self._look(frozenset(away), doubts, counts)
-            if doubts == before:
-                break  # nothing seems short, or it remains so
+            if doubts == before and stock.silent <= silent:
+                break  # nothing seems short or silent, or it remains so
+            silent = stock.silent
         return stock
 
     async def _look(self, away: frozenset[int], doubts: _Doubts, counts: _Counts) -> Stock:
         """Count everything once; add ranges that may be short only for a moment to `doubts`."""
-        stock = Stock()
+        # The placement changes in place, so all of it is read before the first wait.
+        stock, rings = Stock(epoch=self._placement.epoch), list(self._rings())
         looks: dict[_RangeKey, _Look] = {}
-        for ring in self._rings():
-            states = await self._states(ring, stock.silent)
+        for ring in rings:
+            silent: set[int] = set()
+            states = await self._states(ring, silent)
+            stock.silent |= silent
             total = RingStock(ring.name, 1 << ring.size.power, ring.size.width)
             earlier = None if stock.silent else counts.get((ring.key, ring.size))
             current: dict[int, RangeStock] = {}
@@ -114,7 +121,7 @@ class Ledger:
                 if found is None:
                     known = self._looks.get(key)
                     if known is None or known.states != here:
-                        known = await self._look_closer(ring, number, here, away)
+                        known = await self._look_closer(ring, number, here, away, stock.silent)
                     looks[key] = known
                     found = known.found
                 if found.missing(shape):
@@ -131,24 +138,25 @@ class Ledger:
                     total.prove(partition, min(one.proven_s for one in here.values()))
                 if ring.kind is None:
                     stock.distances.update(found.distances)
+            stock.unreadable += _take_unreadable(total, ring.voters, silent)
             stock.rings.append(total)
             if not stock.silent:
                 counts[ring.key, ring.size] = current
         self._looks = looks
-        count_unreadable(stock, self._placement)
         return stock
 
     def _rings(self) -> Iterator[_Ring]:
         sizes = self._placement.sizes()
         for kind in Collections:
             shapes = _shapes(self._placement.copies_of_collections(kind))
-            yield _Ring(kind.table, kind.ring, sizes[kind.ring], shapes, kind)
+            voters = self._placement.voters_of_collections(kind)
+            yield _Ring(kind.table, kind.ring, sizes[kind.ring], shapes, voters, kind)
         for number in self._placement.policies:
             policy = self._placement.erasure(number)
             coded = (policy.data_count, policy.parity_count) if policy else (0, 0)
             shapes = _shapes(self._placement.copies_of_objects(number), *coded)
-            key = ring_key(number)
-            yield _Ring(f"objects-{number}", key, sizes[key], shapes, None)
+            key, voters = ring_key(number), self._placement.voters_of_objects(number)
+            yield _Ring(f"objects-{number}", key, sizes[key], shapes, voters, None)
 
     async def _states(self, ring: _Ring, silent: set[int]) -> dict[int, dict[int, RangeState]]:
         """Return what each device reports about each range of a ring."""
@@ -187,9 +195,14 @@ class Ledger:
         return answers
 
     async def _look_closer(
-        self, ring: _Ring, number: int, states: Mapping[int, RangeState], away: frozenset[int]
+        self,
+        ring: _Ring,
+        number: int,
+        states: Mapping[int, RangeState],
+        away: frozenset[int],
+        silent: set[int],
     ) -> _Look:
-        """Count the entries of a range one by one; a device that fails now counts as empty."""
+        """Count a range entry by entry; a device that fails now counts as empty and silent."""
         failed: set[int] = set()
         if ring.kind is not None:
             kind, mask = ring.kind, ranges_mask(iter((number,)))
@@ -206,6 +219,7 @@ class Ledger:
                 failed,
             )
             found = count_marks(marks, fragments, of_range(ring.shapes, number), away)
+        silent |= failed
         if failed and found.copies is None:
             found.take(0, 0)  # it would otherwise look empty, and therefore healthy
         return _Look({} if failed else states, found)
@@ -219,10 +233,19 @@ def count_unreadable(stock: Stock, placement: Placement) -> None:
     if not stock.silent:
         return
     for ring, voters in zip(stock.rings, placement.voters_of_all(), strict=True):
-        for partition, devices in enumerate(voters[:: len(voters) // ring.partitions]):
-            if devices and stock.silent.issuperset(devices):
-                ring.take(partition, ring.wanted)
-                stock.unreadable += 1
+        stock.unreadable += _take_unreadable(ring, voters, stock.silent)
+
+
+def _take_unreadable(ring: RingStock, voters: OfRanges, silent: set[int]) -> int:
+    """Do `count_unreadable` for one ring, and return the number of such partitions."""
+    if not silent:
+        return 0
+    count = 0
+    for partition, devices in enumerate(voters[:: len(voters) // ring.partitions]):
+        if devices and silent.issuperset(devices):
+            ring.take(partition, ring.wanted)
+            count += 1
+    return count
 
 
 def _shapes(copies: Sequence[int], data_count: int = 0, parity_count: int = 0) -> list[Shape]:

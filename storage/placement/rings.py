@@ -150,7 +150,10 @@ class Rings:
         self, rings: Mapping[str, Ring], coming: Placement | None = None, way: Way = NO_WAY
     ) -> Placement:
         objects = {one.number: rings[one.ring_name] for one in self.policies.all}
-        return Placement(rings[ACCOUNTS], rings[CONTAINERS], objects, self.policies, coming, way)
+        accounts, containers = rings[ACCOUNTS], rings[CONTAINERS]
+        placement = Placement(accounts, containers, objects, self.policies, coming, way)
+        placement.epoch = self.file.epoch
+        return placement
 
 
 def ring_path(folder: Path, name: str) -> Path:

@@ -67,6 +67,7 @@ class Placement:
     Attributes:
         known: all storage policies.
         is_changing: whether another placement is coming.
+        epoch: the epoch of the rings that it was made from.
     """
 
     def __init__(
@@ -80,6 +81,7 @@ class Placement:
     ) -> None:
         self.known = policies or first_policies(())
         self.is_changing = coming is not None
+        self.epoch = 0
         self._accounts = _Voters(accounts)
         self._containers = _Voters(containers)
         self._coded = (
@@ -102,6 +104,7 @@ class Placement:
         """Take over the contents of another placement, made from newer versions of the rings."""
         self.known = other.known
         self.is_changing = other.is_changing
+        self.epoch = other.epoch
         self._accounts = other._accounts
         self._containers = other._containers
         self._coded = other._coded

@@ -17,7 +17,7 @@ _SHORT = frozenset(
     {"copies_missing", "volume_short", "node_trouble", "item_failing", "duty_failing"}
     | {"offsite_backup", "replication_lag"}
 )
-_DOWN = _SHORT | {"last_copy", "repair_pending", "repair_held"}
+_DOWN = _SHORT | {"last_copy", "repair_pending", "repair_held", "devices_unreached"}
 
 
 class State(NamedTuple):

@@ -31,7 +31,9 @@ def real_intervals(monkeypatch):
 
 async def statuses(scene, path="/healthcheck"):
     def get(worker):
-        return worker.call(lambda _: exchange(worker.doors.app, "GET", path, "", {}, BytesBody(b"")))
+        return worker.call(
+            lambda _: exchange(worker.doors.app, "GET", path, "", {}, BytesBody(b""))
+        )
 
     return [(await get(worker)).status for worker in scene.cluster.workers]
 
