@@ -35,6 +35,7 @@ from storage.device.folder import DeviceFolder
 from storage.device.journal import Journal
 from storage.device.pack_appender import PackAppender
 from storage.device.transaction import Transaction
+from storage.fleet import copy_verdict
 from storage.ledger.copy_count import RangeStock
 from storage.ledger.copy_count import Shape as CodedShape
 from storage.model.mutation import Outcome, PutRow, Status
@@ -79,6 +80,7 @@ from storage.simulation.scenarios import (
     EMPTIED,
     FILES,
     FREQUENT_CHECKPOINTS,
+    LATE_CONNECTIONS,
     LISTED_RACES,
     LISTED_WRITES,
     LOST_LATE_ROWS,
@@ -92,6 +94,7 @@ from storage.simulation.scenarios import (
     SHARDED,
     SMALL,
     VERSIONS,
+    WATCHED_HEALTH,
     WITH_SPARE,
     WITHOUT_EXTRAS,
     WITHOUT_PACKS,
@@ -536,6 +539,13 @@ BUGS = {
         (FILES, suffering("bits rot")),
         nodes=3,
         seed=1,
+        is_rare=True,
+    ),
+    "false-alarm": Bug(
+        "status believes a keeper that cannot reach devices which their own nodes can read",
+        (Patch(copy_verdict, "_missed", lambda *_: []),),
+        (shaped(Shape(4, 1, 3, 1)), suffering(), OVERWRITES, LATE_CONNECTIONS, WATCHED_HEALTH),
+        nodes=4,
         is_rare=True,
     ),
     "overlooked-parity": Bug(

@@ -24,6 +24,7 @@ from storage.simulation.disasters import Disasters
 from storage.simulation.doors.exchange import ACCOUNT
 from storage.simulation.durability import Durability
 from storage.simulation.faults import FaultInjector
+from storage.simulation.health_watch import HealthWatch
 from storage.simulation.joins import Join
 from storage.simulation.keeper import OPTIONAL_JOBS
 from storage.simulation.key_rotations import KeyRotations
@@ -90,6 +91,7 @@ ACTIVITIES: tuple[type[Activity], ...] = (
     AuditWatch,
     WrongRows,
     Revocations,
+    HealthWatch,
 )
 """All that a run may have besides its plain clients, machine faults and device operators."""
 

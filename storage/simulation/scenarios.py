@@ -15,10 +15,12 @@ import storage.simulation.activity
 import storage.simulation.run
 from atoll.world import Random
 from storage.device.checkpoints import Checkpoints
+from storage.node.peers import Peers
 from storage.proxy.registers.late_rows import LateRows
 from storage.simulation.cluster import DELAYS_S_MAX, Shape
 from storage.simulation.deaths import DEVICE_DIES, RETURNS
 from storage.simulation.faults import FaultInjector
+from storage.simulation.health_watch import HealthWatch
 from storage.simulation.network import Internet
 from storage.simulation.patches import Patch, Real
 from storage.simulation.workload import PAUSES_S_MAX, Mixture
@@ -111,6 +113,9 @@ MOVING = shaped(Shape(1, 1, 1, 1, has_moves=True))
 PAIRED = shaped(Shape(1, 1, 1, 1, is_paired=True))
 REVIVALS = suffering(DEVICE_DIES, RETURNS)
 CHANGES = suffering("an operator changes the devices")
+LATE_CONNECTIONS = delayed(Peers, "run", before_s=5.0)
+"""As on a busy machine: a keeper counts copies before it has reached the other nodes."""
+WATCHED_HEALTH = Patch(storage.simulation.run, "draw_activities", lambda *_: [HealthWatch])
 EMPTIED = suffering("a device is emptied")
 POWER_CUTS = suffering("power goes out at a step", rate=0.002)
 FREQUENT_CHECKPOINTS = Patch(Checkpoints, "prepare", lambda _, checkpoints: checkpoints.make())
