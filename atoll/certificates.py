@@ -12,7 +12,7 @@ import ssl
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
-from typing import Final, Generic, NoReturn
+from typing import Final, Generic, NoReturn, TypeAlias
 
 from typing_extensions import TypeVar
 
@@ -24,6 +24,7 @@ from atoll.world import Clock
 
 LOOK_INTERVAL_S: Final = 1.0
 Context = TypeVar("Context", default=ssl.SSLContext)
+FileState: TypeAlias = tuple[int, int, int] | None
 
 log = get_logger()
 
@@ -72,15 +73,16 @@ class Certificates(Generic[Context]):
         else:
             log.info("the certificate was renewed", files=[str(path) for path in self._files])
 
-    def _state(self) -> list[tuple[int, int, int] | None]:
+    def _state(self) -> list[FileState]:
         """Return values that change when one of the files is written or replaced."""
-        return [_state_of(path) for path in self._files]
+        return [file_state(path) for path in self._files]
 
     def _describe_error(self, error: Exception) -> str:
         return explain(error) or f"TLS: {', '.join(map(str, self._files))}: {error}"
 
 
-def _state_of(path: Path) -> tuple[int, int, int] | None:
+def file_state(path: Path) -> FileState:
+    """Return a value that changes when a file is written or replaced; None if it is missing."""
     try:
         facts = path.stat()
     except OSError:

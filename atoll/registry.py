@@ -66,6 +66,9 @@ HOST_REQUIREMENTS: Sequence[str] = (
 DATA_CONDITIONS = "storage.preflight:conditions"
 """What `atoll doctor` checks in a data folder: ``def conditions(disk, data)``."""
 
+VOLUME_CERTIFICATES = "storage.data_folder:volume_certificates"
+"""The certificates that a node has created for volumes: ``def paths(data) -> list[Path]``."""
+
 CHECKLIST = "storage.checklist:examine"
 """Checks a running cloud for `atoll doctor`: ``def examine(data) -> list[Finding]``."""
 

@@ -30,7 +30,7 @@ from storage.settings import StorageSettings
 
 ITEMS: Final = (
     *("health", "machines", "disks", "spare capacity", "clocks", "ports"),
-    *("node TLS", "HTTPS", "key backup", "metrics", "build"),
+    *("node TLS", "HTTPS", "certificates", "key backup", "metrics", "build"),
 )
 _ITEM_OF_HEALTH_CHECK: Final = {
     "no_standby": "machines",
@@ -39,6 +39,8 @@ _ITEM_OF_HEALTH_CHECK: Final = {
     "device_full": "spare capacity",
     "device_nearly_full": "spare capacity",
     "clock": "clocks",
+    "certificate_expiring": "certificates",
+    "certificate_expired": "certificates",
 }
 PROBLEMS_MAX: Final = 3
 

@@ -88,6 +88,11 @@ class StorageFolder:
         return self.root / "volumes"
 
     @property
+    def volume_tls(self) -> Path:
+        """The certificates with which volumes are served over TCP."""
+        return self.volumes / "tls"
+
+    @property
     def volume_socket(self) -> Path:
         """Where volumes are served, in a folder that can be given to guests."""
         return self.root / "run" / "nbd" / "nbd.sock"
@@ -139,3 +144,11 @@ def _read_mounts(path: Path, *_version: int) -> Mapping[int, int]:
     except (ValueError, TypeError, KeyError, AttributeError) as error:
         raise RefusedError(f"{path}: damaged: {error}; delete it, and start the node") from error
     return points
+
+
+def volume_certificates(data: Path) -> list[Path]:
+    """Return the certificates of a node's port for volumes. Each expires with its authority."""
+    try:
+        return sorted(StorageFolder(data).volume_tls.glob("server-*.pem"))
+    except OSError:
+        return []

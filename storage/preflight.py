@@ -9,23 +9,26 @@ from functools import partial
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from atoll.certificate_expiry import ExpiryWatch, expiry_text
 from atoll.client.session import read_credentials
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError, RefusedError
 from atoll.host.requirements import Condition
-from atoll.world import Disk
+from atoll.world import Disk, real_world
 from atoll.world.own_address import resolve
 from storage.auth.account_ids import account_id
 from storage.device.folder import DeviceFolder
+from storage.node.running import read_config
 
 _ENDPOINT = "AWS_ENDPOINT_URL_S3_CONTROL"
 
 
 def conditions(disk: Disk, data: Path) -> Iterator[Condition]:
-    """Yield a condition for S3 Control, and for each device whose index is on another disk."""
+    """Yield a condition for S3 Control, certificates, and each index that is on another disk."""
     yield Condition("S3 Control's host name", partial(check_s3_control, data), is_required=False)
     if not os.access(data, os.R_OK | os.X_OK):
         return
+    yield Condition("certificate files", partial(check_certificates, data), is_required=False)
     for root in sorted((*data.glob("devices/*"), *data.glob("node-*/devices/*"))):
         device = DeviceFolder(disk, root)
         try:
@@ -52,6 +55,17 @@ def check_s3_control(data: Path) -> str:
         address = min(addresses, default="ADDRESS")
         remedy = f"add it to DNS, or to /etc/hosts with the line: {address} {name}"
     return f"{name} does not resolve, so Terraform hangs for minutes on each bucket; {remedy}"
+
+
+def check_certificates(data: Path) -> str:
+    """Return which certificates in the settings expire soon, even if the cloud cannot start."""
+    try:
+        config = read_config(data)
+    except (OperatorError, OSError) as error:
+        return f"the settings cannot be read: {error}"
+    watch = ExpiryWatch(config, data, real_world())
+    watch.look()
+    return "; ".join(expiry_text(entry) for entry in watch.report() if entry["is_expiring"])
 
 
 def _problem(device: DeviceFolder) -> str:

@@ -269,6 +269,13 @@ class SupervisorSettings:
         "Whether the volumes' process starts at its first use, the console's exits while it is "
         "unused, and roles are forked from the supervisor (docs/reference/operating.md).",
     )
+    certificate_warning_days: float = setting(
+        21.0,
+        "How long before a certificate expires `atoll health` and the alert warn of it. Lower it "
+        "if certificates are renewed automatically with less time left.",
+        low=0,
+        high=3650,
+    )
     restart_delay_s_min: float = setting(
         0.05, "Initial delay before a crashed process is restarted.", low=0.001, high=60
     )

@@ -145,6 +145,14 @@ groups:
           summary: "After a restart, {{ $labels.instance }} may be unable to decrypt its data."
           runbook: docs/how-to/troubleshoot.md#atollmasterkeyatrisk
 
+      - alert: AtollCertificateExpiring
+        expr: atoll_certificate_expiring == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate {{ $labels.certificate }} on {{ $labels.instance }} expires soon, or has expired."
+          runbook: docs/how-to/troubleshoot.md#atollcertificateexpiring
+
       - alert: AtollKeeperPaused
         expr: max by (job, instance) (atoll_keeper_paused) == 1
         for: 1h

@@ -66,6 +66,18 @@ MASTER_KEY_AT_RISK = Metric(
     "gauge",
     "1 if the node cannot have Vault unwrap its master key again, or its token is about to end.",
 )
+CERTIFICATE_EXPIRY = Metric(
+    "atoll_certificate_expiry_timestamp_seconds",
+    "gauge",
+    "Unix time at which a certificate expires; 0 if it is no longer used.",
+    ("certificate",),
+)
+CERTIFICATE_EXPIRING = Metric(
+    "atoll_certificate_expiring",
+    "gauge",
+    "1 if a certificate has expired, or will within `supervisor.certificate_warning_days`.",
+    ("certificate",),
+)
 PROCESS_CPU = Metric(
     "atoll_process_cpu_seconds_total", "counter", "CPU time, user and system.", ("name",)
 )
@@ -150,6 +162,8 @@ METRICS = (
     ROLE_RUNNING,
     ROLE_DEATHS,
     MASTER_KEY_AT_RISK,
+    CERTIFICATE_EXPIRY,
+    CERTIFICATE_EXPIRING,
     PROCESS_CPU,
     PROCESS_MEMORY,
     PROCESS_COLLECTED,

@@ -11,6 +11,7 @@ from pathlib import Path
 import trio
 
 from atoll import BUILD_KIND, linux
+from atoll.certificate_expiry import ExpiryWatch
 from atoll.config import Config, LogSettings, MetricsSettings, ServerSettings, SupervisorSettings
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError
@@ -96,6 +97,7 @@ class Supervisor:
         self._handover = handover or Handover(config, folder)
         self._launcher = launcher
         self._transit = Transit(config[TransitSettings], world, folder.root)
+        self._certificates = ExpiryWatch(config, folder.root, world)
         self.is_restarting = False
         config_fd = _memory_file(self._handover.config)
         self._surroundings = ChildContext(folder.root, registry, config_fd, forks)
@@ -163,6 +165,7 @@ class Supervisor:
             await nursery.start(answerer.run, self._answer)
             nursery.start_soon(self._come_up)
             nursery.start_soon(self._tend)
+            nursery.start_soon(self._certificates.run)
             nursery.start_soon(self._follow_activity)
             nursery.start_soon(release_freed_memory)
             async with trio.open_nursery() as lives:
@@ -441,6 +444,7 @@ class Supervisor:
         return {
             **({"key_problem": self._transit.problem} if self._transit.problem else {}),
             **({"key_warning": self._transit.warning} if self._transit.warning else {}),
+            "certificates": self._certificates.report(),
             "is_up": self._is_up,
             "is_stopping": self._stopping,
             "uptime_s": round(now_s - self._started_s, 3),
@@ -481,6 +485,7 @@ class Supervisor:
                 deaths[name,] = child.life.deaths
             is_at_risk = self._transit.problem or self._transit.warning
             metrics.gauge(MASTER_KEY_AT_RISK)[()] = float(bool(is_at_risk))
+            self._certificates.report(metrics)
             if self._config[MetricsSettings].enabled:
                 await publisher.publish()
             for path in (self._folder.log, self._folder.access_log):

@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from enum import IntEnum
 from typing import Any, NamedTuple
 
+from atoll.certificate_expiry import expiry_text
 from atoll.status import failover_view
 from storage.fleet.repair_status import repair_findings
 from storage.fleet.status import FILLING, UP, lag_text
@@ -111,7 +112,9 @@ def check_fleet(fleet: Mapping[str, Any], clock_drift_s_max: float) -> Iterator[
     for node in fleet["nodes"]:
         name = f"node {node['name']}" if len(fleet["nodes"]) > 1 else "this node"
         if node["state"] != UP:
-            yield _warning("node_down", f"{name} is {node['state']}")
+            yield _warning("node_down", f"{name} is {node['state']}{_cause_of_silence(node)}")
+        for entry in node.get("certificates", ()):
+            yield from _check_certificate(name, entry)
         if problem := node.get("key_problem"):
             yield critical("master_key", f"{name} cannot unwrap a master key: {problem}")
         elif warning := node.get("key_warning"):
@@ -144,6 +147,25 @@ def check_fleet(fleet: Mapping[str, Any], clock_drift_s_max: float) -> Iterator[
         yield _warning("dispersion", message.format_map(entry))
     if obstacle := fleet.get("weights_obstacle"):
         yield _warning("weights", obstacle)
+
+
+def _cause_of_silence(node: Mapping[str, Any]) -> str:
+    """Return the problem with a certificate that keeps us from a node, from OpenSSL's message."""
+    reason = node.get("reason", "")
+    if "certificate has expired" in reason:
+        return ": its certificate has expired, or that of its authority"
+    if "alert certificate expired" in reason:
+        return ": it refuses this node's certificate or its authority as expired"
+    return f": {reason}" if "certificate" in reason else ""
+
+
+def _check_certificate(node: str, entry: Mapping[str, Any]) -> Iterator[Reason]:
+    message = f"{node}: {expiry_text(entry)}"
+    if entry["remaining_s"] < 0:  # an expired authority may be one that nothing uses any more
+        severity = Severity.CRITICAL if entry["is_own"] else Severity.WARNING
+        yield Reason(severity, "certificate_expired", message)
+    elif entry["is_expiring"]:
+        yield _warning("certificate_expiring", message)
 
 
 def _duty_failure(node: str, failure: Mapping[str, Any]) -> Reason:

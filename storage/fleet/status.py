@@ -134,6 +134,10 @@ def _node(address: str, report: Report | None, clock_ahead_s: float | None) -> d
         "listen": report["listen"],
         "key_problem": report.get("key_problem", ""),
         "key_warning": report.get("key_warning", ""),
+        "certificates": [
+            *report.get("certificates", ()),
+            *keeper_status(report).get("certificates", ()),
+        ],
         "uptime_s": report["uptime_s"],
         "clock_ahead_s": None if clock_ahead_s is None else round(clock_ahead_s, 3),
         "epoch": min((one["status"].get("rings", 0) for one in _living(report)), default=0),

@@ -15,7 +15,7 @@ from atoll.node_tls import NodesSettings, with_node_certificate
 from atoll.together import together
 from atoll.world import World
 from storage.data_folder import StorageFolder
-from storage.fleet.status import fleet_status
+from storage.fleet.status import SILENT, fleet_status
 from storage.node.peers import Peers
 from storage.node.report import Ask, Report, ask_nodes, ask_supervisor
 from storage.placement.epochs import Epochs
@@ -88,4 +88,8 @@ async def _ask_fleet(identity: NodeIdentity, rings: Rings, peers: Peers, ask: As
         await peers.meet_all()
     reports = await ask_nodes(identity, rings, peers, ask)
     clocks = {at: known.clock_ahead_s for at, known in peers.known.items()}
-    return Fleet(reports, fleet_status(rings, reports, {identity.address: 0.0, **clocks}))
+    status = fleet_status(rings, reports, {identity.address: 0.0, **clocks})
+    for node in status["nodes"]:
+        if node["state"] == SILENT and (known := peers.known.get(node["address"])):
+            node["reason"] = known.peer.trouble
+    return Fleet(reports, status)

@@ -62,6 +62,7 @@ from storage.processes.keeper_metrics import (
 )
 from storage.processes.keeper_options import KeeperOptions
 from storage.processes.keeper_rounds import Rounds, Work
+from storage.processes.stored_authorities import report_authorities
 from storage.proxy.payloads.fanout import FAILURES
 from storage.reaper.due import settle_due
 from storage.reaper.parts import PartSweeper
@@ -204,6 +205,7 @@ class Keeper:
         self._delivery: Delivery | None = None
         fence = partial(Fence(self._world, node, node.folder.rings, self._ask).wait, lambda _: None)
         self.site = SiteDuty(Site.of(node), node.identity.node_id, fence)
+        self._authorities = partial(report_authorities, context, self.site, self.offsite)
         self._rules = RuleDuty(node, self._s3_settings, self._count)
         realms = Realms.load(context.config[SwiftSettings].sync_realms_file)
         self._synchronizer = Synchronizer(context.world, node.store, realms)
@@ -252,6 +254,7 @@ class Keeper:
             **actions,
             **rings,
             **self._progress.status(),
+            **self._authorities(),
             MEASURES: {
                 "verified_s": list(self.audit_ages.verified_s.items()),
                 "distant_zones": self._settings.distant_zones,

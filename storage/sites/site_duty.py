@@ -57,6 +57,11 @@ class SiteDuty:
         self._backlog = 0
         self._follower: Follower | None = None
 
+    @property
+    def ca_pem(self) -> str:
+        """The authorities that a standby trusts for its primary; empty for the system's."""
+        return self._record.ca_pem
+
     def lag(self) -> Lag | None:
         """Return the standby's lag, as this site knows it."""
         record = self._record

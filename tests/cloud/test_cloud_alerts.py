@@ -18,6 +18,7 @@ from benchmarks.wan.cluster import run_atoll
 from benchmarks.wan.network import Network
 from storage.sites.lag import LATE_S
 from tests.atoll.metrics.test_monitoring_files import RULES, TARGETS
+from tests.atoll.test_certificate_expiry import authority
 from tests.atoll.transit_server import transit_server
 from tests.cloud.prometheus import needs_prometheus, watching
 from tests.cloud.running_cloud import wait_for
@@ -60,6 +61,19 @@ def test_the_alert_of_a_restore_survives_a_crash(cloud, tmp_path):
     cloud.kill("disk-0")
     with watching([cloud], tmp_path / "prometheus") as prometheus:
         prometheus.wait_until_firing("AtollRestoredFromTrash")
+
+
+@needs_prometheus
+@pytest.mark.long
+@pytest.mark.process
+def test_the_alert_of_a_certificate_ends_with_its_renewal(cloud, tmp_path):
+    (path := tmp_path / "ca.pem").write_bytes(authority(9).public_pem)
+    url = f"postgresql://127.0.0.1/unused?sslrootcert={path}"
+    cloud.start("--workers", "1", "--services", "storage", "--set", f"database.url={url}")
+    with watching([cloud], tmp_path / "prometheus") as prometheus:
+        prometheus.wait_until_firing("AtollCertificateExpiring")
+        path.write_bytes(authority(90).public_pem)
+        prometheus.wait_until_clear("AtollCertificateExpiring")
 
 
 @needs_prometheus

@@ -41,7 +41,7 @@ class Doors:
         self._host, self._port = address
         self._exports = exports
         self._nursery = nursery
-        self._tls = folder.volumes / "tls"
+        self._tls = folder.volume_tls
         self._is_remote = False
         self._lock = trio.Lock()
 

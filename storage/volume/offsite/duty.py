@@ -23,13 +23,18 @@ if TYPE_CHECKING:
     from storage.volume.offsite.scheduler import BackupScheduler
 
 POLL_S: Final = 2.0
+TARGETS_POLL_S: Final = 60.0
 PROBLEMS_MAX: Final = 20
 
 log = get_logger()
 
 
 class OffsiteDuty:
-    """Off-site backups on one node. It loads and reads nothing until the cluster has volumes."""
+    """Off-site backups on one node. It loads and reads nothing until the cluster has volumes.
+
+    Attributes:
+        ca_pems: the authorities that each target is trusted by; empty for the system's.
+    """
 
     def __init__(self, world: World, node: Node, duty: Duty, rehearsal_interval_s: float) -> None:
         self._world = world
@@ -37,6 +42,7 @@ class OffsiteDuty:
         self._duty = duty
         self._rehearsal_interval_s = rehearsal_interval_s
         self._schedules: Sequence[BackupSchedule] = ()
+        self.ca_pems: dict[str, str] = {}
 
     def report(self, metrics: Metrics) -> list[str]:
         """Set the gauge, and return the first problems for `atoll health`."""
@@ -66,9 +72,13 @@ class OffsiteDuty:
         )
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._duty.run, partial(self._start_runs, scheduler))
+            targets_due = trio.current_time()
             while True:
                 try:
                     self._schedules = await catalog.schedules.all()
+                    if trio.current_time() >= targets_due:
+                        self.ca_pems = {one.name: one.ca_pem for one in await catalog.targets.all()}
+                        targets_due = trio.current_time() + TARGETS_POLL_S
                 except ERRORS as error:
                     log.warning("keeper will try again", reason=str(error))
                 await rest(POLL_S)

@@ -23,6 +23,7 @@ TARGETS = [target for panel in PANELS for target in panel["targets"]]
 CONDITIONS = {
     "AtollAgentDown": {"atoll_agents_down": (0, 1)},
     "AtollBackupFailed": {"atoll_volume_backup_rehearsals_failed": (0, 1)},
+    "AtollCertificateExpiring": {"atoll_certificate_expiring": (0, 1)},
     "AtollClockOff": {"atoll_clock_off": (0, 1)},
     "AtollCopiesMissing": {"atoll_partitions_short": (0, 4)},
     "AtollDataLost": {"atoll_objects_lost": (0, 0), "atoll_partitions_unreadable": (0, 1)},
