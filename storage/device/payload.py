@@ -359,16 +359,21 @@ class PayloadWriter:
 class PayloadReader:
     """Reads one payload in whole blocks; only the payload's last block may be shorter."""
 
-    __slots__ = ("_file", "_offset", "_path", "_table", "size_bytes")
+    __slots__ = ("_file", "_offset", "_path", "_table", "_trailer", "size_bytes")
 
     def __init__(
-        self, file: File, path: Path, size_bytes: int, table: bytes, offset: int = 0
+        self, file: File, path: Path, size_bytes: int, trailer: memoryview, offset: int = 0
     ) -> None:
         self._offset = offset
         self._file = file
         self._path = path
-        self._table = table
+        self._trailer = trailer
+        self._table = bytes(trailer[: -(-size_bytes // BLOCK_SIZE_BYTES) * 8])
         self.size_bytes = size_bytes
+
+    def describe(self) -> dict[str, Any]:
+        """Return the description with which the payload was published."""
+        return describe_image(self._trailer)
 
     def read_blocks(self, buffer: memoryview, first_block: int) -> int:
         """Fill a buffer with verified blocks; return the number of bytes.
@@ -497,11 +502,11 @@ def _reader(
     """Return a reader that owns the file, or close it."""
     try:
         offset, total = (0, file.size()) if place is None else (place.offset, place.image_bytes)
-        table = _read_table(file, path, size_bytes, seal, offset, total)
+        trailer = _read_trailer(file, path, size_bytes, seal, offset, total)
     except BaseException:
         file.close()
         raise
-    return PayloadReader(file, path, size_bytes, table, offset)
+    return PayloadReader(file, path, size_bytes, trailer, offset)
 
 
 def _is_whole(disk: Disk, path: Path, size_bytes: int, seal: bytes, blocks: range) -> bool:
@@ -517,9 +522,9 @@ def _is_whole(disk: Disk, path: Path, size_bytes: int, seal: bytes, blocks: rang
     return True
 
 
-def _read_table(
+def _read_trailer(
     file: File, path: Path, size_bytes: int, seal: bytes, offset: int, total: int
-) -> bytes:
+) -> memoryview:
     rest = total - size_bytes
     table_size = -(-size_bytes // BLOCK_SIZE_BYTES) * 8
     if not 0 <= rest - table_size - _TAIL_SIZE_BYTES <= DESCRIPTION_SIZE_BYTES_MAX:
@@ -532,7 +537,7 @@ def _read_table(
         raise PayloadDamagedError(path, "is another write's file")
     if xxhash.xxh3_128_digest(checked) != seal:
         raise PayloadDamagedError(path, "its block table is damaged")
-    return bytes(view[:table_size])
+    return view
 
 
 def read_description(disk: Disk, path: Path) -> dict[str, Any]:

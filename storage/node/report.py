@@ -26,8 +26,11 @@ from storage.rpc.errors import RpcError
 REPORT_DEADLINE_S = 5.0
 ASKING_ROLES = ("worker", "keeper", "nbd")
 """Roles that send requests to voters; other roles use the store as clients do."""
-HELD_TABLES = ("objects", "fragments", "outbox", "events", "fragment_debts")
-"""Tables of a device that are empty once nobody needs the device any more."""
+HELD_TABLES = ("objects", "fragments", "outbox", "events")
+"""Tables of a device that are empty once nobody needs the device any more.
+
+Its fragment debts do not count: the other voters have them too, and sweeps find what they miss.
+"""
 
 log = get_logger()
 

@@ -106,10 +106,11 @@ class ReconstructionDuty:
         await trio.sleep(RETRY_S_MIN)  # until the nodes have connected to each other
         while True:
             reasons, epoch = self._reasons(), self._node.epochs.current
-            were_all_up = self._are_all_up()
+            were_all_up, rings = self._are_all_up(), self._node.follower.rings
+            leaving = rings.leaving if rings.file.stage is Stage.EMPTYING else None
             report = ReconstructionReport(unsettled=1, misplaced=1)
             with isolate("the sweep"), self._duty.round():
-                report = await self._reconstructor.sweep()
+                report = await self._reconstructor.sweep(leaving)
                 self._note("fragment_sweep", report)
             # A change of the rings must not wait for objects that no device can complete.
             hopeless = report.lost if were_all_up and self._are_all_up() else 0

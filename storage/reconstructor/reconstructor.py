@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import math
 from bisect import bisect_left
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Set
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -36,7 +36,8 @@ from storage.proxy.agreement.voters import Voters
 from storage.proxy.erasure.repair import Finding, Repairs, debt_of
 from storage.reconstructor.balance import Balance
 from storage.replica import reads
-from storage.replica.interface import Replica, ReplicaFailedError
+from storage.replica.interface import ReplicaFailedError
+from storage.replica.local import LocalReplica
 from storage.writer.client import COMMIT_DEADLINE_S, CommitUnknownError, DeviceUnavailableError
 
 PAGE = 512
@@ -64,8 +65,8 @@ class ReconstructionReport:
         dropped: writes that no record refers to, whose fragments were removed.
         unsettled: writes for which it is not known yet whether they are valid, or whose record
             turned out to be outdated.
-        misplaced: those of them that a voter may know, and whose fragments are not where the rings
-            place them. A record that arrives later names the devices of its fragments itself.
+        misplaced: those of them that a voter may know, and whose fragments are still not where the
+            rings place them. A record that arrives later names the devices of its fragments itself.
     """
 
     payloads: int = 0
@@ -104,7 +105,7 @@ class Reconstructor:
         clock: Clock,
         placement: Placement,
         voters: Voters,
-        replicas: Mapping[int, Replica],
+        replicas: Mapping[int, LocalReplica],
         repairs: Repairs,
         away_s_min: float,
         progress: Progress | None = None,
@@ -163,8 +164,13 @@ class Reconstructor:
                 return await self._repairs.settle(debt)
         return Finding.UNSETTLED
 
-    async def sweep(self) -> ReconstructionReport:
-        """Compare all records with all fragments once. On cancel: finished repairs remain."""
+    async def sweep(self, leaving: Set[int] | None = None) -> ReconstructionReport:
+        """Compare all records with all fragments once. On cancel: finished repairs remain.
+
+        Args:
+            leaving: the devices that leave, if a ring change is in its last step. The fragments
+                that it would wait for are then moved, even if they cannot be judged yet.
+        """
         report = ReconstructionReport()
         before = self._repairs.made
         self._listen()
@@ -172,13 +178,18 @@ class Reconstructor:
         with self._progress.counting(len(policies) * len(self._replicas) * RANGES):
             for policy in policies:
                 balance = Balance(self._placement, self._voters.replicas, policy.number)
-                sweep = partial(self._sweep_device, policy, balance, report)
+                sweep = partial(self._sweep_device, policy, balance, leaving, report)
                 await work_off(self._replicas, sweep, len(self._replicas))
         report.made = self._repairs.made - before
         return report
 
     async def _sweep_device(
-        self, policy: Policy, balance: Balance, report: ReconstructionReport, number: int
+        self,
+        policy: Policy,
+        balance: Balance,
+        leaving: Set[int] | None,
+        report: ReconstructionReport,
+        number: int,
     ) -> None:
         balanced, suspects = set[int](), list[int]()
         try:
@@ -197,8 +208,8 @@ class Reconstructor:
             # A damaged fragment is in no sum, so ranges that look empty are searched as well.
             if self._without_strays.get((policy.number, number)) != (seal, balanced):
                 seen = 0
-                for start, stop in balance.gaps(balanced):
-                    seen += await self._sweep_fragments(policy, number, start, stop, report)
+                for gap in balance.gaps(balanced):
+                    seen += await self._sweep_fragments(policy, number, gap, leaving, report)
                 if seal and not seen:
                     self._without_strays[policy.number, number] = seal, balanced
 
@@ -311,7 +322,12 @@ class Reconstructor:
     # Compare fragments with records.
 
     async def _sweep_fragments(
-        self, policy: Policy, number: int, start: bytes, stop: bytes, report: ReconstructionReport
+        self,
+        policy: Policy,
+        number: int,
+        keys: tuple[bytes, bytes],
+        leaving: Set[int] | None,
+        report: ReconstructionReport,
     ) -> int:
         """Settle unreferenced and misplaced fragments between two keys; return how many it read."""
 
@@ -319,7 +335,12 @@ class Reconstructor:
             fragment, is_own = stray
             finding = await self._settle(debt_of(fragment, number))
             report.count(finding)
-            report.misplaced += finding is Finding.UNSETTLED and not is_own
+            is_misplaced = finding is Finding.UNSETTLED and not is_own
+            if leaving is not None and (
+                is_misplaced or (number in leaving and finding not in _SETTLED)
+            ):
+                is_misplaced &= not await self._relocate(fragment, number)
+            report.misplaced += is_misplaced
 
         async def find_strays(
             own: tuple[int, ...], group: list[tuple[bytes, Fragment]]
@@ -331,7 +352,7 @@ class Reconstructor:
                     strays.append((fragment, is_own))
             return strays
 
-        replica, seen = self._replicas[number], 0
+        replica, seen, (start, stop) = self._replicas[number], 0, keys
         while True:
             page = await replica.read(reads.FRAGMENT_PAGE, policy.number, start, stop, PAGE)
             strays = await self._search(policy, _keyed(page), find_strays)
@@ -340,6 +361,13 @@ class Reconstructor:
             if len(page) < PAGE:
                 return seen
             start = page[-1].key + b"\0"
+
+    async def _relocate(self, fragment: Fragment, number: int) -> bool:
+        key = fragment.prefix + fragment.write_id
+        with isolate(f"fragments {key.hex()}"):
+            async with self._writes.of(key), self._slots:
+                return await self._repairs.relocate(fragment, self._replicas[number])
+        return False
 
     async def _named(self, policy: Policy, group: list[tuple[bytes, Fragment]]) -> set[bytes]:
         """Return the writes that a voter's records refer to, in a range within one partition."""

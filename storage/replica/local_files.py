@@ -91,6 +91,10 @@ class LocalPayload:
         """Return the checksums with which blocks were written."""
         return self._reader.sums(first_block, count)
 
+    def describe(self) -> dict[str, str]:
+        """Return the description with which the payload was published."""
+        return self._reader.describe()
+
     def close(self) -> None:
         """Close the file."""
         self._reader.close()

@@ -3,7 +3,8 @@
 Only records say whether a write counts, and only voters have records. Fragments are removed in two
 cases. Either a majority of the voters holds something later than their write, or every voter
 answers that it does not know the write and no request can be that old. If a single voter holds the
-record, a reader may still bring it to a majority, so the fragments stay.
+record, a reader may still bring it to a majority, so the fragments stay. A ring change does not
+wait for that decision, but has such fragments relocated.
 """
 
 from __future__ import annotations
@@ -37,12 +38,14 @@ from storage.placement.voters import Placement
 from storage.proxy.agreement.name import Name
 from storage.proxy.agreement.quorum import majority
 from storage.proxy.agreement.voters import Voters
+from storage.proxy.erasure.copying import copy_fragment
 from storage.proxy.erasure.reading import FragmentReader, RestoreFragments, TooFewFragmentsError
 from storage.proxy.garbage import DeviceFragments, OrphanCollector
 from storage.proxy.payloads.fanout import FAILURES
 from storage.replica import reads
 from storage.replica.fragment_upload import publish_fragment
 from storage.replica.interface import ReplicaFailedError, Upload, UploadMode
+from storage.replica.local import LocalReplica
 
 _MADE_AGAIN = Branch("fragments: a missing one was made again")
 _ON_HANDOFF = Branch("fragments: one was put on a handoff, for its own device is away")
@@ -50,6 +53,7 @@ RESENDS_MAX = 16
 """How many times a writer may send its record again, each time waiting for a device's deadline."""
 _RETURNED = Branch("fragments: one was brought back from a handoff")
 _DROPPED = Branch("fragments: those of a write that nothing names were removed")
+_RELOCATED = Branch("fragments: one of an undecided write was moved for a ring change")
 _LOST = Branch("fragments: too few are left to make the missing ones again")
 
 
@@ -288,10 +292,36 @@ class Repairs:
             return Finding.UNSETTLED if await self._is_superseded(prefix, record) else Finding.LOST
         return Finding.WHOLE if count == len(numbers) else Finding.SHORT
 
-    async def _remove_duplicates(self, duplicates: Sequence[DeviceFragments], epoch: int) -> None:
+    async def relocate(self, fragment: Fragment, source: LocalReplica) -> bool:
+        """Move a fragment to its own device, whether or not its write counts; return if it went.
+
+        Readers also ask that device, so a record that arrives later still finds the fragment.
+
+        On cancel: it is on one of the two devices, or on both.
+        """
+        debt, epoch = debt_of(fragment, source.number), self._epochs.current
+        target = self._placement.fragments(debt.policy, debt.name_hash)[fragment.number]
+        if target == source.number:
+            return False
+        known = await self._known(debt.prefix, debt.write_id, {target})
+        if target not in known:
+            return False
+        copies = self._candidates(debt, {source.number}, fragment.number)
+        with suppress(*FAILURES):
+            if fragment.is_damaged:  # it has no data to lose
+                return bool(await self.collector.collect(copies, partial(self._is_unknown, debt)))
+            if target in _holders(known, fragment.number) or await copy_fragment(
+                fragment, source, self._voters.replicas[target], self._pace.spend, self._deadline_s
+            ):
+                _RELOCATED.reached()
+                return await self._remove_duplicates(copies, epoch)
+        return False
+
+    async def _remove_duplicates(self, duplicates: Sequence[DeviceFragments], epoch: int) -> bool:
         """Remove second copies, unless a node with other rings may be removing the first ones.
 
-        The sweep at the end of the ring change removes what stays.
+        Returns:
+            Whether any were removed. The sweep at the end of the ring change removes what stays.
         """
 
         async def are_rings_unchanged() -> bool:
@@ -300,6 +330,8 @@ class Repairs:
         with self._epochs.request(), suppress(*FAILURES):
             if await self.collector.collect(duplicates, are_rings_unchanged):
                 _RETURNED.reached()
+                return True
+        return False
 
     async def _make(
         self,

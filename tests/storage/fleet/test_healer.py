@@ -17,7 +17,6 @@ from storage.node.roster import change_roster
 from storage.node.running import Running
 from storage.placement.rings_file import Stage
 from storage.proxy.engine import Attributes, BytesBody
-from storage.proxy.erasure.repair import RESENDS_MAX
 from storage.simulation import cluster as simulated
 from storage.simulation import machine
 from storage.simulation.cluster import RECLAIM_AGE_S, Cluster, Shape, address_of
@@ -136,14 +135,12 @@ def test_the_steps_after_filling_do_not_wait_for_the_usual_intervals(monkeypatch
     play(Shape(4, 1, 3, 1), story)
 
 
-@pytest.mark.long
-def test_a_drain_ends_soon_after_replaced_fragments_may_be_dropped(monkeypatch):
-    """Sweeps are repeated at doubling intervals, but not while a change waits for them."""
+def test_a_drain_does_not_wait_until_replaced_fragments_may_be_dropped(monkeypatch):
     monkeypatch.setattr(machine, "INTERVALS", Intervals())
     monkeypatch.setattr(machine, "DUTIES", (*machine.DUTIES, "updater"))  # empties the outbox
     *others, settings = simulated.SETTINGS
     settings = replace(
-        settings, write_deadline_s=3.5, request_deadline_s=3600, reconstruction_interval_s=3600
+        settings, write_deadline_s=30, request_deadline_s=3600, reconstruction_interval_s=3600
     )
     monkeypatch.setattr(simulated, "SETTINGS", (*others, settings))
 
@@ -154,10 +151,9 @@ def test_a_drain_ends_soon_after_replaced_fragments_may_be_dropped(monkeypatch):
             await (await plan_removal(running, [1], print)).begin()
 
         await scene.call(scene.fill)  # replaces all objects
-        droppable_s = trio.current_time() + RESENDS_MAX * settings.write_deadline_s
         await scene.call(drain)
-        await scene.until(lambda: 1 not in scene.rings.devices)
-        assert 0 < trio.current_time() - droppable_s < 8
+        await scene.until(lambda: 1 not in scene.rings.devices, 15)
+        await scene.check()
 
     play(Shape(5, 1, 3, 1, coded=(2, 2)), story)
 

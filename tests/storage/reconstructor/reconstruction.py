@@ -47,5 +47,5 @@ class Keeper:
     async def collect(self) -> int:
         return await self._reconstructor.collect_orphans()
 
-    async def sweep(self) -> ReconstructionReport:
-        return await self._reconstructor.sweep()
+    async def sweep(self, leaving=None) -> ReconstructionReport:
+        return await self._reconstructor.sweep(leaving)
