@@ -10,6 +10,7 @@ from atoll.errors import OperatorError
 from atoll.world import DiskError, Random
 from ring import RingInputError
 from storage.fleet.devices import Change, Place, add_device, prepare_device
+from storage.fleet.mover import PATIENCE_S
 from storage.fleet.proof import prove_whole
 from storage.fleet.removal import cancel_change, plan_removal
 from storage.model.errors import StoreError
@@ -27,7 +28,9 @@ ENDS = (BEGUN, REFUSED)
 PAUSE_S_MAX = 0.5
 RARE_PAUSE_S_MAX = 30.0
 MOVE_S_MAX = 300
-"""The longest time that a change of the rings may take once no faults happen any more."""
+"""The longest time until the rings rest once no faults happen any more, after several changes."""
+CHANGE_S_MAX = 60
+"""The longest time that one of these changes may take; its copying takes nearly no time here."""
 PROOF_S_MAX = 60
 _FAILURES = (
     DiskError,
@@ -145,8 +148,11 @@ class Operators:
         They do not rest while a dead device is not marked out, or a working one is.
         """
         cluster, until = self._cluster, trio.current_time() + MOVE_S_MAX
-        still = -1
+        still, timer = -1, _ChangeTimer(cluster)
         while trio.current_time() < until:
+            if timer.is_overdue():
+                stage = cluster.newest.file.stage.name
+                return f"a change of the rings takes too long: {stage}; {self._obstacles()}"
             self._plan()
             files = [rings.file for rings in self._cluster.rings()]
             down, returned = cluster.down, cluster.newest.out.intersection(cluster.devices)
@@ -178,6 +184,25 @@ class Operators:
         for number in drained:
             self._cluster.machine_of(number).pull_out(number)
         return ""
+
+
+class _ChangeTimer:
+    """Times each change of the rings, unless it must first be superseded by a repair."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self._rings: set[bytes] = set()
+        self._began_s = trio.current_time()
+
+    def is_overdue(self) -> bool:
+        """Return whether the present change has exceeded its bound. Call this every second."""
+        cluster, file, now_s = self._cluster, self._cluster.newest.file, trio.current_time()
+        rings = {*file.rings.values(), *file.other.values()}
+        if rings != self._rings or file.stage is Stage.REST or cluster.down:
+            self._rings, self._began_s = rings, now_s
+        awaited = cluster.newest.devices.keys() - cluster.newest.out
+        patience_s = PATIENCE_S if awaited & set(cluster.lost) else 0
+        return now_s - self._began_s > CHANGE_S_MAX + patience_s
 
 
 def _weigh(number: int, weight: float) -> _Command:

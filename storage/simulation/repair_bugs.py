@@ -5,6 +5,8 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Any
 
+import trio
+
 from atoll.world import wall_s
 from ring import Device
 from storage.placement.out_marks import unmark
@@ -36,6 +38,12 @@ def forget_weight(real: Real, device: Device) -> Device:
 def wait_for_all(real: Real, rings: Any, placement: Any, nodes: Any, gone: Any = ()) -> Any:
     """Wait for dead devices too."""
     return real(rings, placement, nodes)
+
+
+async def leave_in_place(_real: Real, *_arguments: Any) -> bool:
+    """Move no fragment whose write is undecided."""
+    await trio.lowlevel.checkpoint()
+    return False
 
 
 async def clear_targets(real: Real, repairs: Any, name: Any, record: Any, *rest: Any) -> Any:

@@ -16,6 +16,8 @@ import storage.simulation.run
 from atoll.world import Random
 from storage.device.checkpoints import Checkpoints
 from storage.node.peers import Peers
+from storage.proxy.erasure.repair import Repairs
+from storage.proxy.garbage import OrphanCollector
 from storage.proxy.registers.late_rows import LateRows
 from storage.simulation.cluster import DELAYS_S_MAX, Shape
 from storage.simulation.deaths import DEVICE_DIES, RETURNS
@@ -108,6 +110,7 @@ SMALL = shaped(Shape(1, 3, 3, 2))
 ALONE = shaped(Shape(1, 1, 1, 2))
 WITHOUT_PACKS = shaped(Shape(1, 1, 1, 2, has_packs=False))
 WITH_SPARE = shaped(Shape(1, 4, 3, 1))
+CODED_WITH_SPARES = shaped(Shape(1, 5, 3, 1, coded=(2, 1)))
 SHARDED = shaped(Shape(1, 4, 3, 2, has_shards=True))
 MOVING = shaped(Shape(1, 1, 1, 1, has_moves=True))
 PAIRED = shaped(Shape(1, 1, 1, 1, is_paired=True))
@@ -131,5 +134,12 @@ DISTANT = Patch(
     "__init__",
     lambda real, internet, random, _: real(internet, random, max(DELAYS_S_MAX)),
 )
+LASTING_FRAGMENTS = (
+    Patch(
+        Repairs, "__init__", lambda real, *a, **options: real(*a, **options | {"deadline_s": 30})
+    ),
+    Patch(OrphanCollector, "is_abandoned", lambda real, one, at_s, _=0: real(one, at_s, 900)),
+)
+"""Unused fragments stay for minutes, as they do by default, and not for half a minute."""
 LOST_LATE_ROWS = Patch(LateRows, "take", lambda *_: True)
 """As if each worker died before it sent them: one replica lacks a row until it is repaired."""

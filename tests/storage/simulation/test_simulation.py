@@ -230,6 +230,15 @@ def test_a_planted_bug_is_found(bug: str) -> None:
     assert "planted.py" not in found, "the patch itself fails: it was made for other code"
     if bug == "cleared-target":  # parity hides it from all other checks
         assert "lacks fragment" in found
+    if bug == "awaited-garbage":
+        assert "takes too long" in found
+
+
+@pytest.mark.long
+def test_a_drain_meets_its_time_limit_by_moving_unused_fragments() -> None:
+    report = report_without("awaited-garbage")
+    assert not report.violation
+    assert report.branches["fragments: one of an undecided write was moved for a ring change"]
 
 
 @pytest.mark.slow
