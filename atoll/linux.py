@@ -9,6 +9,7 @@ from __future__ import annotations
 import ctypes
 import os
 import struct
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -59,6 +60,18 @@ def schedule_as_batch() -> None:
     if number is not None and os.sched_getscheduler(0) == os.SCHED_OTHER:
         fields = _SCHED_ATTR.size, os.SCHED_BATCH, 0, os.nice(0), 0, _BATCH_SLICE_NS, 0, 0
         _LIBC.syscall(ctypes.c_long(number), 0, _SCHED_ATTR.pack(*fields), 0)
+
+
+def set_nice(nice: int) -> None:
+    """Set the nice value of all threads of this process; Linux keeps one for each thread.
+
+    Raises:
+        PermissionError: a lower value needs `RLIMIT_NICE` or `CAP_SYS_NICE`.
+    """
+    os.setpriority(os.PRIO_PROCESS, 0, nice)  # first, because new threads inherit it
+    for thread in Path("/proc/self/task").glob("*"):
+        with suppress(ProcessLookupError):
+            os.setpriority(os.PRIO_PROCESS, int(thread.name), nice)
 
 
 def read_cached(fd: int, buffer: memoryview, offset: int) -> int:

@@ -81,7 +81,8 @@ class StorageSettings:
     )
     keeper_nice: int = setting(
         10,
-        "Added to the keeper's nice value, so that clients' requests get the CPU first.",
+        "Added to the keeper's nice value, so that clients' requests get the CPU first, except "
+        "during a ring change.",
         low=0,
         high=19,
     )

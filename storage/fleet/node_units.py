@@ -25,6 +25,8 @@ KillMode=process
 OOMPolicy=continue
 TimeoutStopSec=120
 LimitNOFILE=infinity
+# The keeper returns to the normal priority during a ring change.
+LimitNICE=+0
 Slice=atoll.slice
 {hardening}
 [Install]

@@ -61,6 +61,7 @@ from storage.processes.keeper_metrics import (
     report_stock,
 )
 from storage.processes.keeper_options import KeeperOptions
+from storage.processes.keeper_priority import KeeperPriority
 from storage.processes.keeper_rounds import Rounds, Work
 from storage.processes.stored_authorities import report_authorities
 from storage.proxy.payloads.fanout import FAILURES
@@ -105,10 +106,7 @@ async def main(context: RoleContext) -> None:
         RefusedError: the files of the node contradict each other.
         KeyFileError: the file of master keys cannot be used.
     """
-    # A nice value belongs to a thread, and is inherited, so this comes before all other threads.
-    if nice := context.config[StorageSettings].keeper_nice:
-        os.nice(nice)
-        schedule_as_batch()
+    priority = KeeperPriority(context.config[StorageSettings].keeper_nice)
     share_one_heap()
     changed = trio.Event()
 
@@ -121,17 +119,20 @@ async def main(context: RoleContext) -> None:
     context.reloads.append(read_again)
     while not context.stopping.is_set():
         changed = trio.Event()
-        await _work(context, changed)
+        await _work(context, changed, priority)
 
 
-async def _work(context: RoleContext, changed: trio.Event) -> None:
+async def _work(context: RoleContext, changed: trio.Event, priority: KeeperPriority) -> None:
     """Work until the set of devices changes, files are to be read again, or the role stops."""
     await fail_deadly(context)
     world = context.world
     if context.config[DeviceSettings].direct_writes:  # the kernel's write-back is not niced
         world = replace(world, disk=DirectDisk())
-    async with open_node(world, context.data, context.config, KEEPER_SLOT) as node:
+    opening = open_node(world, context.data, context.config, KEEPER_SLOT)
+    async with opening as node, together() as nursery:
+        nursery.start_soon(priority.follow, node.follower)
         await run_keeper(context, node, changed, KeeperOptions())
+        nursery.cancel_scope.cancel()
 
 
 async def run_keeper(

@@ -3,6 +3,8 @@
 import errno
 import os
 import signal
+import subprocess
+import sys
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -53,6 +55,19 @@ def test_a_read_that_would_wait_is_refused(monkeypatch):
     with os.fdopen(reader), os.fdopen(writer, "w"), pytest.raises(OSError) as caught:
         linux.read_cached(reader, memoryview(bytearray(1)), -1)
     assert caught.value.errno in (errno.EAGAIN, errno.EOPNOTSUPP)
+
+
+def test_the_nice_value_is_set_for_all_threads():
+    code = """
+import os
+from concurrent.futures import ThreadPoolExecutor
+from atoll.linux import set_nice
+pool = ThreadPoolExecutor(1)
+pool.submit(int).result()
+set_nice(19)
+print(os.nice(0), pool.submit(os.nice, 0).result())
+"""
+    assert subprocess.check_output([sys.executable, "-c", code], text=True) == "19 19\n"
 
 
 def test_a_batch_thread_keeps_its_nice_value():

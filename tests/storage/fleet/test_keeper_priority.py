@@ -1,0 +1,34 @@
+"""The keeper has the normal CPU priority while the rings change."""
+
+import os
+from types import SimpleNamespace
+
+import pytest
+import trio
+from trio.testing import wait_all_tasks_blocked
+
+from storage.placement.rings_file import Stage
+from storage.processes import keeper_priority
+
+
+@pytest.mark.parametrize("is_allowed", [True, False])
+async def test_the_priority_follows_the_stage(monkeypatch, is_allowed):
+    requested, normal = [], os.nice(0)
+
+    def set_nice(nice):
+        requested.append(nice - normal)
+        if nice == normal and not is_allowed:
+            raise PermissionError
+
+    monkeypatch.setattr(keeper_priority, "set_nice", set_nice)
+    monkeypatch.setattr(keeper_priority, "schedule_as_batch", lambda: None)
+    file = SimpleNamespace(stage=Stage.REST)
+    follower = SimpleNamespace(rings=SimpleNamespace(file=file), changed=trio.Event())
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(keeper_priority.KeeperPriority(10).follow, follower)
+        for file.stage in (Stage.REST, Stage.FILLING, Stage.EMPTYING, Stage.REST):
+            changed, follower.changed = follower.changed, trio.Event()
+            changed.set()
+            await wait_all_tasks_blocked()
+        nursery.cancel_scope.cancel()
+    assert requested == [10, 0, 10]
