@@ -2,20 +2,29 @@
 
 `device.json` names the cluster and the device. So a disk is never mistaken for another
 one. If there is a file `failed` beside it, the device must not be used any more; the file says
-why.
+why. A file `cleared` names the epoch in which the device last dropped its former listings.
 """
 
 from __future__ import annotations
 
 import json
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
 from functools import cached_property, lru_cache, partial
 from pathlib import Path
 
 from atoll.errors import RefusedError
 from atoll.ticking import is_idle
-from atoll.world import Disk, DiskError, ExhaustedError, FileTooLargeError, World, read_file
+from atoll.world import (
+    Disk,
+    DiskError,
+    DiskFullError,
+    ExhaustedError,
+    FileTooLargeError,
+    World,
+    read_file,
+)
 from storage.data_folder import device_name
 from storage.device.file_system import check_file_system
 from storage.device.index_home import INDEX, LINK_SUFFIX, Label, check_home, create_home, link_home
@@ -31,6 +40,7 @@ FIRST_MAP_BYTES_MAX = 64 * 2**30
 """Maps grow when needed: a process has too few addresses to map all of its disks."""
 _DESCRIPTION = "device.json"
 _FAILED = "failed"
+_CLEARED = "cleared"
 DEVICE_ENTRIES = frozenset((_DESCRIPTION, INDEX))
 """A folder with any of these is, or was, a device."""
 _NEVER_THERE = "touched"
@@ -296,6 +306,24 @@ class DeviceFolder:
     def set_filled(self) -> None:
         """Give the device its vote, because it now holds everything that the others do."""
         self._update(partial(replace, is_filled=True))
+
+    def is_cleared(self, epoch: int) -> bool:
+        """Return whether `set_cleared` was called with this epoch, and for this very device."""
+        try:
+            return self._read_file(self.root / _CLEARED) == self._cleared_mark(epoch)
+        except RefusedError:
+            return False
+
+    def set_cleared(self, epoch: int) -> None:
+        """Record that the device has dropped the former listings of the ranges that it joins."""
+        with suppress(DiskFullError, RefusedError):  # then a restart only copies them again
+            self._disk.replace(self.root / _CLEARED, self._cleared_mark(epoch))
+
+    def _cleared_mark(self, epoch: int) -> bytes:
+        description = self.read()
+        if description is None:
+            raise RefusedError(f"{self.root}: there is no device")
+        return f"ATOLLCL1 {description.device_id} {epoch}\n".encode()
 
     def allow_shards(self) -> None:
         """Raise the device's format version to the one that may have shards; idempotent."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 import trio
@@ -13,7 +14,7 @@ from atoll.ticking import note_activity, rest
 from atoll.world import DiskError, World
 from storage.placement.epochs import Epochs
 from storage.placement.rings import Rings, read_rings
-from storage.placement.rings_file import Stage, read_epoch
+from storage.placement.rings_file import RingsFile, Stage, read_epoch
 from storage.placement.voters import Placement
 
 PAUSE_RATIO = 0.05
@@ -35,6 +36,7 @@ class RingFollower:
 
     Attributes:
         rings: the newest.
+        step_epoch: the epoch since which, as far as this process has seen, only fences followed.
         changed: is set when the rings change, and then replaced by a new event.
     """
 
@@ -56,6 +58,7 @@ class RingFollower:
         self._epochs = epochs
         self._followers = followers
         self.rings = rings
+        self.step_epoch = rings.file.epoch
         self.changed = trio.Event()
         epochs.enter(rings.file.epoch, rings.file.floor)
 
@@ -70,6 +73,13 @@ class RingFollower:
         note_activity()
         step_s = self._world.clock.monotonic_s() - self._adopted_s
         return min(pause_s, max(self._pause_s_min, PAUSE_RATIO * step_s))
+
+    def renew(self, epoch: int) -> int:
+        """Return the newest epoch for which a proof or sweep that began in an epoch is valid.
+
+        A fence changes no voter and moves no fragment, so it does not invalidate either.
+        """
+        return self.rings.file.epoch if epoch >= self.step_epoch else epoch
 
     async def run(self, interval_s: float) -> None:
         """Look for new rings once per interval and adopt them, until cancelled."""
@@ -88,6 +98,8 @@ class RingFollower:
 
     def _adopt(self, rings: Rings, placement: Placement) -> None:
         note_activity()
+        if not is_fence(self.rings.file, rings.file):
+            self.step_epoch = rings.file.epoch
         self.rings, self._adopted_s = rings, self._world.clock.monotonic_s()
         self._placement.adopt(placement)
         for follow in self._followers:
@@ -96,3 +108,11 @@ class RingFollower:
         log.info("rings loaded", epoch=rings.file.epoch, stage=rings.file.stage.name.lower())
         self.changed.set()
         self.changed = trio.Event()
+
+
+def is_fence(before: RingsFile, after: RingsFile) -> bool:
+    """Return whether rings only issue the previous ones again; see `storage.fleet.fence`.
+
+    No epoch may lie between them, because a change can step back and reach the same stage again.
+    """
+    return after == replace(before, epoch=before.epoch + 1, floor=after.floor)

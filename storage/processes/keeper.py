@@ -12,13 +12,12 @@ import trio
 from atoll.config import DeviceSettings
 from atoll.data_folder import DataFolder
 from atoll.freed_memory import share_one_heap
-from atoll.linux import schedule_as_batch
 from atoll.log import get_logger
 from atoll.node_tls import keep_renewed
 from atoll.roles import RoleContext
 from atoll.status import MEASURES
 from atoll.ticking import rest
-from atoll.together import cancel_when
+from atoll.together import cancel_when, together
 from atoll.world.direct import DirectDisk
 from storage.administration.settings import follow_settings
 from storage.auditor.dates import AuditAges
@@ -236,7 +235,7 @@ class Keeper:
             rings["complete"] = self._replication.report_complete()
             rings["replicated_bytes"] = self.duties["replicator"].spent_bytes
         if self._reconstruction is not None:
-            rings["swept"] = self._reconstruction.swept
+            rings["swept"] = self._node.follower.renew(self._reconstruction.swept)
             rings["reconstructed_bytes"] = self._reconstruction.repairs.made_bytes
         if self._mover.waiting:
             rings["rings_wait"] = self._mover.waiting

@@ -139,7 +139,7 @@ class ReconstructionDuty:
         rings = self._node.follower.rings
         if rings.file.stage is not Stage.EMPTYING:
             return False
-        if self.swept < rings.file.epoch:
+        if self.swept < self._node.follower.step_epoch:
             return True
         # A repair that finds no other handoff can use a leaving device after its sweep.
         for number in self._node.devices.keys() & rings.leaving:
@@ -158,7 +158,7 @@ class ReconstructionDuty:
         return (
             self.short,
             sum(one.peer.is_up for one in known) if self.short else 0,
-            self._node.follower.rings.file.epoch if self._is_awaited() else 0,
+            self._node.follower.step_epoch if self._is_awaited() else 0,
         )
 
     def _note(self, name: str, report: ReconstructionReport) -> None:

@@ -58,7 +58,7 @@ class ReplicationDuty:
         self._duty = duty
         self.facts: dict[str, object] = {}
         self.complete: dict[int, int] = {}
-        self._epochs: dict[int, int] = {}
+        self._steps: dict[int, int] = {}
         self._obsolete = ObsoleteRecords(node.store.time, settings.reclaim_age_s)
         settle_s = settings.write_deadline_s + WITHDRAWAL_S
         self._replicators = {
@@ -94,9 +94,10 @@ class ReplicationDuty:
         }
 
     def report_complete(self) -> dict[int, int]:
-        """Return `complete` without the devices that have failed since their last pass."""
+        """Return `complete`, renewed, without the devices that have failed since their pass."""
         working = {n for n, device in self._node.devices.items() if device.replica.failed is None}
-        return {number: epoch for number, epoch in self.complete.items() if number in working}
+        renew = self._node.follower.renew
+        return {n: renew(epoch) for n, epoch in self.complete.items() if n in working}
 
     async def run(self) -> None:
         """Replicate and repair for ever."""
@@ -141,18 +142,18 @@ class ReplicationDuty:
     def _are_newcomers_complete(self) -> bool:
         node = self._node
         newcomers = node.placement.joining.intersection(node.devices)
-        return all(self.complete.get(number) == node.epochs.current for number in newcomers)
+        return all(self.complete.get(one, -1) >= node.follower.step_epoch for one in newcomers)
 
     async def _replicate(self, number: int, device: LocalDevice) -> None:
         """Bring one device up to date, and give it its vote once it is complete."""
         replicator, epoch = self._replicators[number], self._node.epochs.current
-        rings = self._node.follower.rings
+        rings, step = self._node.follower.rings, self._node.follower.step_epoch
         stage = rings.file.stage
-        if self._epochs.get(number) != epoch:
-            if stage is Stage.FILLING:
-                await self._forgetting[number].drop_awaited()
+        if self._steps.get(number) != step:
+            if stage is Stage.FILLING and number in self._node.placement.joining:
+                await self._drop_former_listings(number, device, epoch)
             replicator.expect_all()
-            self._epochs[number] = epoch
+            self._steps[number] = step
         if (pulled := await self._pull(number)) is None:
             return
         is_new = device.replica.is_filled and stage is Stage.FILLING  # checked again in PROVING
@@ -162,7 +163,7 @@ class ReplicationDuty:
             is_complete &= replicator.waited_ms >= 2 * self._settings.clock_drift_ms_max
         if stage is Stage.FILLING:
             is_complete &= await self._returns[number].drop_obsolete(self._obsolete)
-        is_complete &= epoch == self._node.epochs.current
+        is_complete &= step == self._node.follower.step_epoch
         if is_complete:
             self.complete[number] = epoch
         # Rings of epoch 0 may have been edited by hand, so that their voters lack everything.
@@ -173,6 +174,13 @@ class ReplicationDuty:
         if is_complete and not device.replica.is_filled:
             await self._world.threads.run(device.folder.set_filled)
             log.info("device filled", device=number)
+
+    async def _drop_former_listings(self, number: int, device: LocalDevice, epoch: int) -> None:
+        """Drop them once in an epoch, so that a restart keeps what has been copied since."""
+        threads = self._world.threads
+        if not await threads.run(device.folder.is_cleared, epoch):
+            await self._forgetting[number].drop_awaited()
+            await threads.run(device.folder.set_cleared, epoch)
 
     async def _pull(self, number: int) -> ReplicationReport | None:
         """Run a pass; return None if new rings end it, because the former share may not fit."""

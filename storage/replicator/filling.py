@@ -104,7 +104,7 @@ class Filling:
         Raises:
             ReplicaFailedError: the peer failed, or the device does not accept the data.
         """
-        if await _is_alone(others, owner, start, stop, digest):
+        if await _is_alone(others, owner, start, stop, digest, self._local.is_filled):
             return 0
         stretch = await peer.read(reads.ROW_STRETCH, owner.id, start, stop)
         if not stretch.rows:
@@ -181,10 +181,14 @@ async def _votes(
 
 
 async def _is_alone(
-    others: Sequence[Replica], owner: Owner, start: bytes, stop: bytes, digest: int
+    others: Sequence[Replica], owner: Owner, start: bytes, stop: bytes, digest: int, default: bool
 ) -> bool:
-    """Tell whether all other voters that answer have different rows between two names."""
-    is_asked = False
+    """Tell whether all other voters that answer have different rows between two names.
+
+    Args:
+        default: the result if none answers. Only a device without any vote may trust one peer.
+    """
+    is_alone = default
     for other in others:
         try:
             ((_, counted),) = await other.read(reads.RANGES, owner.id, start, [stop])
@@ -192,5 +196,5 @@ async def _is_alone(
             continue
         if counted.digest == digest:
             return False
-        is_asked = True
-    return is_asked
+        is_alone = True
+    return is_alone

@@ -44,6 +44,8 @@ from storage.writer.client import COMMIT_DEADLINE_S, CommitUnknownError, DeviceU
 
 SPANS_AT_ONCE = 2
 """One is read while the other is stored. More would queue up ahead of the peer's clients."""
+SPAN_ATTEMPTS_MAX = 3
+"""How often a new device compares a span in one pass, while records change under their copy."""
 FILES_AT_ONCE = 64
 LARGE_FILES_AT_ONCE = 1
 """With its read-ahead, it keeps network and disk busy."""
@@ -137,9 +139,27 @@ class ObjectRepair:
         with isolate(item, ReplicaFailedError) as attempt:
             left = await self._filling.fill(span)
             if left:
-                await self._compare(span._replace(ranges=left))
+                await self._compare_repeatedly(span._replace(ranges=left))
         span.report.failed += attempt.has_failed
         self._duty.progress.advance(len(span.ranges))
+
+    async def _compare_repeatedly(self, span: Span) -> None:
+        """Compare again at once after a failure, if the device waits for a pass without any.
+
+        A copy fails if its object is overwritten first. Under constant writes, that happens
+        somewhere in nearly every pass, but seldom in the same span several times in a row.
+        """
+        is_new = span.is_arriving or not self._local.is_filled
+        for _ in range(SPAN_ATTEMPTS_MAX if is_new else 1):
+            report = ObjectReport()
+            try:
+                await self._compare(span._replace(report=report))
+            finally:
+                span.report.scanned += report.scanned
+                span.report.brought += report.brought
+            if not report.failed:
+                return
+        span.report.failed += report.failed
 
     async def _compare(self, span: Span) -> None:
         """Compare name by name, and copy what differs."""

@@ -264,7 +264,7 @@ class RowRepair:
             rows.report.failed += 1  # the next pass knows whether a majority agrees
             return
         is_new = not self._local.is_filled or (rows.is_arriving and bool(rows.others))
-        if is_empty and rows.container is not None and not self._local.is_filled:
+        if is_empty and rows.container is not None and is_new:
             brought = await self._filling.fill_rows(
                 rows.peer, rows.others, rows.owner, start, stop, digest
             )

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from storage.fleet.fence import next_rings
+from storage.node.following import is_fence
 from storage.placement.rings_file import RingsFile, Stage
 
 
@@ -17,3 +18,10 @@ def test_a_fence_changes_only_the_epoch_and_the_floor(stage):
     second = next_rings(first, 6, is_late=False)
     assert second == replace(before, epoch=8, floor=7)
     assert next_rings(second, 6, is_late=False) is None
+
+
+def test_only_the_very_next_epoch_of_the_same_rings_keeps_a_proof():
+    before = RingsFile(cluster_id="c", epoch=6, floor=4, stage=Stage.PROVING, rings={}, joined=1)
+    assert is_fence(before, replace(before, epoch=7, floor=6))
+    assert not is_fence(before, replace(before, epoch=7, stage=Stage.FILLING, joined=0))
+    assert not is_fence(before, replace(before, epoch=10, floor=8))  # it may have stepped back

@@ -8,6 +8,7 @@ import pytest
 import trio
 
 from storage.fleet import devices, move_sizes
+from storage.fleet.fence import Fence
 from storage.fleet.reweighting import Reweighting
 from storage.model.errors import UnavailableError
 from storage.node.running import Running
@@ -15,6 +16,8 @@ from storage.placement.rings_file import Stage
 from storage.placement.weights import Weight
 from storage.processes import keeper
 from storage.reaper import due
+from storage.reconstructor.reconstructor import Reconstructor
+from storage.replicator.collection_return import CollectionReturn
 from storage.replicator.duty import ReplicationDuty
 from storage.replicator.replicator import Replicator
 from storage.s3.inventory.worker import InventoryReport, InventoryWorker
@@ -105,6 +108,69 @@ def test_a_new_device_stops_copying_the_share_of_a_superseded_change(monkeypatch
         await scene.until(lambda: scene.rings.file.epoch in epochs, 5)
 
     play(Shape(3, 1, 3, 1), story)
+
+
+def test_a_restart_keeps_the_copied_listings_but_a_new_change_does_not(monkeypatch):
+    monkeypatch.setattr(machine, "DUTIES", ("replicator",))
+    drops, passes = [], []
+
+    async def drop(self, drop_awaited=CollectionReturn.drop_awaited):
+        drops.append(self._local.number)
+        await drop_awaited(self)
+
+    async def fill_endlessly(self, run_once=Replicator.run_once):
+        if self._local.number in self._placement.joining:
+            passes.append(self._local.number)
+            await trio.sleep_forever()
+        return await run_once(self)
+
+    monkeypatch.setattr(CollectionReturn, "drop_awaited", drop)
+    monkeypatch.setattr(Replicator, "run_once", fill_endlessly)
+
+    async def story(scene):
+        number = await add_heavy_device(scene)
+        scene.worker.machine.plan()
+        await scene.until(lambda: number in passes, 20)
+        passes.clear()
+        scene.worker.machine.cut_power(1)
+        await scene.until(lambda: number in passes and scene.worker.node, 30)
+        assert drops.count(number) == 1
+        await lower_weight(scene, number)
+        await scene.until(lambda: drops.count(number) == 2, 10)
+
+    play(Shape(3, 1, 3, 1), story)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("stage", [Stage.PROVING, Stage.EMPTYING])
+def test_fences_do_not_restart_a_proof_or_a_sweep(monkeypatch, stage):
+    monkeypatch.setattr(machine, "DUTIES", ("replicator", "reconstructor"))
+    owner, name = (Replicator, "run_once") if stage is Stage.PROVING else (Reconstructor, "sweep")
+    work = getattr(owner, name)
+
+    async def story(scene):
+        async def work_slowly(*arguments):
+            if scene.rings.file.stage is stage:
+                await trio.sleep(8)
+            return await work(*arguments)
+
+        async def fence(_):
+            node = scene.worker.node
+            waiting = Fence(scene.worker.process.world, node, DATA.rings, node.features.ask)
+            await waiting.wait(lambda _: None)
+
+        monkeypatch.setattr(owner, name, work_slowly)
+        await add_heavy_device(scene)
+        scene.worker.machine.plan()
+        await scene.until(lambda: scene.rings.file.stage is stage)
+        fences = 0
+        with trio.fail_after(45):
+            while scene.rings.file.stage is stage:
+                await scene.call(fence)
+                fences += 1
+        assert fences > 1
+
+    play(Shape(3, 1, 3, 1, coded=(2, 1)), story)
 
 
 def test_other_nodes_are_compared_at_the_usual_interval_meanwhile(monkeypatch):

@@ -26,7 +26,9 @@ async def test_a_leaving_device_returns_a_fragment_that_it_got_after_its_sweep(a
             epochs=Epochs(),
             devices={leaving: memory.devices[leaving]},
             replicas=memory.voters.replicas,
-            follower=SimpleNamespace(rings=rings, shorten=lambda pause_s: min(pause_s, 5)),
+            follower=SimpleNamespace(
+                rings=rings, step_epoch=1, shorten=lambda pause_s: min(pause_s, 5)
+            ),
             peers=SimpleNamespace(known={}),
         )
         node.epochs.enter(1, 0)

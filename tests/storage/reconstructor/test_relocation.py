@@ -36,10 +36,10 @@ class Write:
 
 
 @asynccontextmanager
-async def misplaced_write(data=some_bytes(5000)):
+async def misplaced_write(size=5000):
     async with coded(devices=7) as store:
         pull(store, store.devices("o")[5])
-        await store.put("o", data)
+        await store.put("o", some_bytes(size))
         bring_back(store)
         yield Write(store, await store.memory.store.object(store.container, "o"))
 
@@ -47,9 +47,9 @@ async def misplaced_write(data=some_bytes(5000)):
 @pytest.mark.parametrize("holders", [0, 1], ids=["in-flight", "minority"])
 @pytest.mark.parametrize("size", [5000, 5 * MIB], ids=["small", "large"])
 async def test_a_late_record_finds_its_moved_fragment(autojump_clock, holders, size):
-    async with misplaced_write(some_bytes(size)) as write:
+    async with misplaced_write(size) as write:
         store, voters, seal = write.store, write.own[:3], await write.seal(write.leaving)
-        await write.withdraw(voters[holders:])
+        await write.withdraw(voters[: 3 - holders])  # the first voter would repair it
         report = await Keeper(store).sweep({write.leaving})
         assert not report.misplaced
         assert places(store, write.record) == {n: [one] for n, one in enumerate(write.own)}
@@ -106,7 +106,7 @@ async def test_a_damaged_fragment_is_dropped_only_if_no_voter_knows_its_write(au
     async with misplaced_write() as write:
         write_id, keeper = write.record.write_id, Keeper(write.store)
         write.store.rot(write.leaving, write_id, 5, 100)
-        for voters, count in ((write.own[1:3], 1), (write.own[:1], 0)):
+        for voters, count in ((write.own[:2], 1), (write.own[2:3], 0)):
             await write.withdraw(voters)
             for _ in range(2):  # the first sweep finds the damage
                 await keeper.sweep({write.leaving})
