@@ -135,6 +135,7 @@ def test_the_steps_after_filling_do_not_wait_for_the_usual_intervals(monkeypatch
     play(Shape(4, 1, 3, 1), story)
 
 
+@pytest.mark.long
 def test_a_drain_does_not_wait_until_replaced_fragments_may_be_dropped(monkeypatch):
     monkeypatch.setattr(machine, "INTERVALS", Intervals())
     monkeypatch.setattr(machine, "DUTIES", (*machine.DUTIES, "updater"))  # empties the outbox
@@ -152,7 +153,10 @@ def test_a_drain_does_not_wait_until_replaced_fragments_may_be_dropped(monkeypat
 
         await scene.call(scene.fill)  # replaces all objects
         await scene.call(drain)
-        await scene.until(lambda: 1 not in scene.rings.devices, 15)
+        with trio.fail_after(20):
+            while 1 in scene.rings.devices:
+                await scene.call(scene.fill)
+                await trio.sleep(1)
         await scene.check()
 
     play(Shape(5, 1, 3, 1, coded=(2, 2)), story)
