@@ -311,11 +311,15 @@ class Repairs:
             if fragment.is_damaged:  # it has no data to lose
                 return bool(await self.collector.collect(copies, partial(self._is_unknown, debt)))
             if target in _holders(known, fragment.number) or await copy_fragment(
-                fragment, source, self._voters.replicas[target], self._pace.spend, self._deadline_s
+                fragment, source, self._voters.replicas[target], self._spend_copy, self._deadline_s
             ):
                 _RELOCATED.reached()
                 return await self._remove_duplicates(copies, epoch)
         return False
+
+    async def _spend_copy(self, size_bytes: int) -> None:
+        self.made_bytes += size_bytes
+        await self._pace.spend(size_bytes)
 
     async def _remove_duplicates(self, duplicates: Sequence[DeviceFragments], epoch: int) -> bool:
         """Remove second copies, unless a node with other rings may be removing the first ones.
