@@ -182,7 +182,9 @@ class Mirror:
         await self._versions.remove(container, stored)
         return True
 
-    async def _settings(self, subject: Subject, is_quick: bool, needed: bytes = b"") -> bytes:
+    async def _settings(
+        self, subject: Subject, is_quick: bool, needed: bytes = b"", *, rewrites: bool = False
+    ) -> bytes:
         """Update an account, a key or a container, unless it has the `needed` timestamp by now."""
         async with self._locks.of(subject.path.encode()):
             if needed and self._applied.get(subject, b"") >= needed:
@@ -195,14 +197,18 @@ class Mirror:
             if subject.container and not subject.name and state.value is None:
                 await self._delete_container(subject, state.changed, is_quick)
                 return state.changed
+            directory = None
             with self._site.request(), _as_source_error():
                 if subject.name:
                     key = None if state.value is None else KeyObject(*state.value)
-                    await StoredKeys(self._site).write(subject, key, self._accounts)
+                    keys = StoredKeys(self._site)
+                    directory = await keys.write(subject, key, self._accounts, rewrites=rewrites)
                 elif subject.container:
                     await self._container(subject, BucketState(*state.value))
                 else:
                     await self._account(subject.account, state.value)
+            if directory is not None:
+                await self._settings(directory, is_quick, rewrites=True)
             if len(self._applied) >= CONTAINERS_KNOWN_MAX:
                 self._applied.clear()
             self._applied[subject] = state.changed

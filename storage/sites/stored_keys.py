@@ -10,7 +10,7 @@ from storage.auth.access_keys import stored_key_sealer
 from storage.importer.source import SourceError
 from storage.model.container import ContainerRecord
 from storage.model.object import LINEAGE, NULL_VERSION, TIMES
-from storage.model.reserved import ACCESS_KEYS, DIRECTORIES, SYSTEM_ACCOUNT
+from storage.model.reserved import ACCESS_KEYS, DIRECTORIES, IAM_KEYS, SYSTEM_ACCOUNT
 from storage.model.sites import Subject, is_selected
 from storage.model.timestamp import ZERO
 from storage.node.decisions import read_payload
@@ -57,15 +57,28 @@ class StoredKeys:
         secret = self._fixed.open(b64decode(system.pop("secret")), name.encode())
         return record.changed, KeyObject(account, system, secret)
 
-    async def write(self, subject: Subject, new: KeyObject | None, accounts: Sequence[str]) -> None:
-        """Store or delete an object, unless it belongs to an account that is not followed."""
-        store, (_, old) = self._site.store, await self.read(subject)
+    async def write(
+        self, subject: Subject, new: KeyObject | None, accounts: Sequence[str], *, rewrites: bool
+    ) -> Subject | None:
+        """Store or delete an object, unless it belongs to an account that is not followed.
+
+        Args:
+            rewrites: whether to store it even if it is unchanged.
+
+        Returns:
+            A directory that the caller must rewrite, because workers cache a key's limits with it.
+        """
+        store, (changed, old) = self._site.store, await self.read(subject)
         if old is not None and old.account and not is_selected(accounts, old.account):
             if new is not None:
                 raise SourceError(f"account {old.account} of this site has a key with this id")
-            return
-        if old == new:
-            return
+            return None
+        directory = None
+        if subject.container == IAM_KEYS and old is not None:
+            directory = Subject(SYSTEM_ACCOUNT, DIRECTORIES, old.account)
+        if old == new and (new is None or not rewrites):
+            # An earlier attempt may have failed between the key and its directory.
+            return directory if directory and await self._is_older(directory, changed) else None
         container = await ensure_container(store, SYSTEM_ACCOUNT, subject.container)
         if new is None:
             await store.delete_object(container, subject.name)
@@ -73,6 +86,11 @@ class StoredKeys:
             await self._put(container, subject, new)
         if old is not None or subject.container == DIRECTORIES:  # an empty one is leased too
             await store.lease_terms.run_out()
+        return directory
+
+    async def _is_older(self, subject: Subject, timestamp: bytes) -> bool:
+        _, record, _ = await self._site.store.look_up(*subject[:3])
+        return record is not None and record.changed < timestamp
 
     async def _put(self, container: ContainerRecord, subject: Subject, new: KeyObject) -> None:
         store = self._site.store

@@ -23,13 +23,16 @@ from storage.node.site_record import Checkpoint
 from storage.proxy.agreement.voters import Voters
 from storage.s3.configuration import Configurations
 from storage.s3.encryption.keyring import Keyring
+from storage.s3.iam.store import DirectoryStore, KeyLimits
 from storage.s3.lifecycle.expiration import LIFECYCLE
 from storage.s3.names import BucketNames
 from storage.sites import change_feed, exports
 from storage.sites.coverage import Coverage, coverage
 from storage.sites.credentials import Inherited, read_credentials
 from storage.sites.site import Site
-from tests.storage.s3.s3_harness import ApiError, md5
+from storage.sites.stored_keys import StoredKeys
+from tests.storage.s3.iam.iam_harness import iam_of, make_user, policy
+from tests.storage.s3.s3_harness import ApiError, Client, md5
 from tests.storage.sites.two_sites import VERSIONED, two_sites
 
 pytestmark = pytest.mark.slow
@@ -255,6 +258,30 @@ async def test_only_chosen_accounts_and_their_keys_follow(sites, autojump_clock)
     await keys.delete(followed.access_key)
     await b.catch_up()
     assert await copies.find(followed.access_key) is None
+
+
+@pytest.mark.parametrize("is_interrupted", [False, True])
+async def test_new_limits_of_a_key_apply_at_the_standby(
+    sites, autojump_clock, monkeypatch, is_interrupted
+):
+    a, b = sites
+    user = await make_user(iam_of(a.s3.clients["test:tester"]), "app", policy("Allow", "s3:*"))
+    await b.follow(a)
+    copy = Client(b.s3, user.access_key, user.secret)
+    assert (await copy.request("GET", "/photos")).status == 200
+
+    async def put_then_fail(*arguments):
+        monkeypatch.undo()
+        await StoredKeys._put(*arguments)
+        raise SourceError("interrupted")
+
+    if is_interrupted:
+        monkeypatch.setattr(StoredKeys, "_put", put_then_fail)
+    directories, limits = DirectoryStore(a.store), KeyLimits(policy("Allow", "s3:PutObject"))
+    await directories.add_key(user.access_key, "AUTH_test", limits, overwrite=True)
+    await directories.change("AUTH_test", lambda _: None)
+    await assert_equal(a, b)
+    assert (await copy.request("GET", "/photos")).code == "AccessDenied"
 
 
 async def test_wrong_tokens_and_the_wrong_direction_are_refused(sites, autojump_clock):
