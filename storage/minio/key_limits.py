@@ -17,6 +17,8 @@ from storage.s3.policy.minio_dialect import translate_policy
 
 NAME_LENGTH_MAX: Final = 32
 DESCRIPTION_LENGTH_MAX: Final = 256
+EXPIRES_S_MAX: Final = 253_402_300_799
+"""The end of the year 9999. Clients cannot parse a listing that has a later time."""
 _UNTIL_EXPIRY: Final = json.dumps(
     {
         "Version": "2012-10-17",
@@ -106,6 +108,8 @@ def _expires_s(call: AdminCall, field: str) -> int | None:
         raise invalid("The expiration must be a time such as 2030-01-31T00:00:00Z.") from None
     if 0 < expires_s <= call.iam.now_s:
         raise invalid("The expiration must be in the future.")
+    if expires_s > EXPIRES_S_MAX:
+        raise invalid("The expiration must be before the year 10000 in UTC.")
     return expires_s
 
 

@@ -120,7 +120,12 @@ def _listed_users(call: AdminCall) -> list[User]:
 
 
 def _views(call: AdminCall, user: User) -> list[dict[str, object]]:
-    return [_view(call, user, key) for key in user.keys if key.id != call.minio_name(user)]
+    return [_view(call, user, key) for key in user.keys if not _is_password(call, user, key)]
+
+
+def _is_password(call: AdminCall, user: User, key: Key) -> bool:
+    """Return whether a key is the one that `mc admin user add` sets, and no service account."""
+    return call.iam_name(key.id) == user.name
 
 
 def _view(call: AdminCall, user: User, key: Key) -> dict[str, object]:
@@ -148,6 +153,8 @@ def _parent(call: AdminCall, name: str) -> User:
 def _requested(call: AdminCall) -> tuple[User, Key]:
     key_id = call.query.text("accessKey")
     for name, key in call.iam.directory.held_keys():
-        if key.id == key_id and call.iam_name(key_id).lower() != name:
-            return call.require("ListAccessKeys", UserName=name).any_user(), key
+        if key.id == key_id:
+            user = call.require("ListAccessKeys", UserName=name).any_user()
+            if not _is_password(call, user, key):
+                return user, key
     raise no_such("service account", key_id)

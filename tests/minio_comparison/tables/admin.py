@@ -13,6 +13,7 @@ OBJECT = {"Bucket": "app-keys", "Key": "report"}
 READ = policy(allow("s3:GetObject", "app-keys/*"))
 INFO = "[0].[parentUser, accountStatus, impliedPolicy, name, description]"
 KEYS = "[].[user, sort(svcaccs[].accessKey)]"
+EXPIRES = "starts_with(to_string([0].expiration), '2')"
 QUOTA = "[0].[quota, type]"
 GONE = "InvalidAccessKeyId"
 SERIES = {
@@ -66,6 +67,13 @@ ROWS = [
         FAILS,
         "The tested MinIO is older than this call of mc.",
     ),
+    Row(ROOT, create("dated", "--expiry-duration 24h")),
+    Row(ROOT, mc("admin accesskey edit m dated --name renamed")),
+    Row(ROOT, mc("admin accesskey disable m dated")),
+    Row(ROOT, mc("admin user svcacct enable m dated")),
+    Row(ROOT, mc("admin user svcacct info m dated", EXPIRES)),
+    Row(USER, create(USER.upper())),
+    Row(ROOT, mc(f"admin accesskey rm m {USER.upper()}")),
     Row("full", sdk("put_object", **OBJECT)),
     Row("narrow", sdk("put_object", **OBJECT), "AccessDenied"),
     Row("narrow", create("wider"), difference="A key must not create one with more rights."),

@@ -225,9 +225,19 @@ async def test_an_invalid_edit_changes_nothing(root):
         {"newPolicy": INHERIT, "newSecretKey": "short"},
         {"newName": "n" * 33},
         {"newExpiration": "1980-01-01T00:00:00Z"},
+        {"newExpiration": "9999-12-31T23:59:59-05:00"},  # mc cannot list a key of the year 10000
     ]:
         await admin(root, EDIT + "job", change, 400)
     assert await rights(key) == READS
+
+
+@pytest.mark.parametrize(("owner", "name"), [("app", "APP"), ("tester", "tester")])
+async def test_a_key_that_resembles_its_users_name_is_listed_and_revoked(root, user, owner, name):
+    key = await add_key({"app": user, "tester": root}[owner], name)
+    assert await listed(root, "svcacc-only&all=true") == {owner: [name]}
+    await admin(root, EDIT + name, {"newStatus": "off"}, 204)
+    assert await rights(key) == NOTHING
+    await admin(root, f"DELETE delete-service-account?accessKey={name}", status=204)
 
 
 async def test_keys_are_listed_by_user(root, user):
