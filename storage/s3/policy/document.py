@@ -27,7 +27,7 @@ ARN_PREFIX = "arn:aws:s3:::"
 BYTE_ORDER_MARK = "\ufeff"
 _VERSIONS = ("2012-10-17", "2008-10-17")
 _FIELDS = frozenset(("Version", "Id", "Statement"))
-_STATEMENT_FIELDS = frozenset(
+STATEMENT_FIELDS = frozenset(
     ("Sid", "Effect", "Principal", "NotPrincipal", "Action", "NotAction", "Resource",
      "NotResource", "Condition")
 )  # fmt: skip
@@ -341,7 +341,7 @@ def _check_fields(
 def _statement(fields: object, kind: Kind, has_variables: bool) -> Statement:
     if not isinstance(fields, dict):
         raise PolicyError("Invalid policy syntax.")
-    _check_fields(fields, _STATEMENT_FIELDS, ("Effect",))
+    _check_fields(fields, STATEMENT_FIELDS, ("Effect",))
     if fields["Effect"] not in ("Allow", "Deny"):
         raise PolicyError(f"Invalid effect : {fields['Effect']}")
     denies = fields["Effect"] == "Deny"

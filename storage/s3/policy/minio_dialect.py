@@ -7,10 +7,12 @@ import re
 from fnmatch import fnmatchcase
 from typing import Any, Final
 
+from storage.s3.policy.document import STATEMENT_FIELDS
 from storage.s3.policy.error import PolicyError
 from storage.s3.policy.spelling import check_action
 
 _S3: Final = "arn:aws:s3:::"
+_SERVICES: Final = ("admin:", "iam:", "kms:", "s3:", "sts:")
 _ALL_OBJECTS: Final = re.compile(r"(arn:aws:s3:::[^/]+)/\*")
 _IMPLIED: Final = {
     "GetObject": "GetObjectVersion",
@@ -45,9 +47,7 @@ def translate_policy(document: dict[str, Any]) -> str:
     """
     try:
         for statement in as_list(document["Statement"]):
-            for name in ("Action", "NotAction"):
-                for action in as_list(statement.get(name) or []):
-                    check_action(action, exact_case=True)
+            _check_spelling(statement)
         statements = [
             translated
             for statement in as_list(document["Statement"])
@@ -63,12 +63,21 @@ def translate_policy(document: dict[str, Any]) -> str:
     return json.dumps({"Version": "2012-10-17", "Statement": statements})
 
 
+def _check_spelling(statement: dict[str, Any]) -> None:
+    """Refuse unknown fields and actions, which the translation would drop."""
+    for name, value in statement.items():
+        if value and name not in STATEMENT_FIELDS:
+            raise PolicyError(f"Unknown field {name[:64]}")
+    for name in ("Action", "NotAction"):
+        for action in as_list(statement.get(name) or []):
+            check_action(action, exact_case=True)
+            if action != "*" and not action.startswith(_SERVICES):
+                raise PolicyError(f"Policy has invalid action: {action[:64]}")
+
+
 def _admin_statement(statement: dict[str, Any]) -> dict[str, Any] | None:
     """Return the part about administration: allowing all of it, or denying any, applies to IAM."""
     actions = [one for one in as_list(statement.get("Action", [])) if not one.startswith("s3:")]
-    for action in actions:
-        if action != "*" and not action.startswith(("admin:", "iam:", "kms:", "sts:")):
-            raise PolicyError(f"Policy has invalid action: {action[:64]}")
     is_denial = statement.get("Effect") == "Deny"
     actions = [one for one in actions if one != "*" or is_denial]
     if not _names_administration(statement):

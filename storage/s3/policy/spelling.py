@@ -1,11 +1,12 @@
 """Finds misspelled actions. A denial of such an action would protect nothing.
 
 The names are those of AWS's Service Authorization Reference, of MinIO's policies, and of
-`storage.access_review`. The actions of other services are not checked.
+`storage.access_review`. Of other services' actions, only the form is checked.
 """
 
 from __future__ import annotations
 
+import re
 from typing import Final
 
 from storage.s3.policy.actions import ALL_ACTIONS, MINIO_ACTIONS
@@ -114,6 +115,7 @@ _ADMIN: Final = """
     sitereplicationinfo sitereplicationoperation sitereplicationremove sitereplicationresync
     startbatchjob storageinfo toplocksinfo updatepolicyassociation updateserviceaccount
 """
+_FORM: Final = re.compile(r"\*|[\w*?-]+:[\w*?-]+", re.ASCII)
 _EXACT_S3: Final = [action.removeprefix("s3:") for action in (*ALL_ACTIONS, *MINIO_ACTIONS)]
 _NAMES: Final = {
     "s3": [*_EXACT_S3, *_UNSUPPORTED_S3.split()],
@@ -132,10 +134,10 @@ def check_action(pattern: str, *, exact_case: bool = False) -> None:
     Raises:
         PolicyError: it matches none.
     """
-    service, colon, name = pattern.partition(":")
+    service, _, name = pattern.partition(":")
     names, glob = _NAMES.get(service.lower()), parse_glob(name, has_variables=False)
     if names is None:
-        is_valid = pattern == "*" or bool(service and colon and name)
+        is_valid = bool(_FORM.fullmatch(pattern))
     elif exact_case and service.lower() == "s3":
         is_valid = service == "s3" and any(glob.matches(one, {}) for one in _EXACT_S3)
     else:

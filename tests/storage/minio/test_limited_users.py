@@ -115,7 +115,11 @@ async def test_a_misspelled_action_is_refused_in_each_kind_of_policy(root, is_on
 
 @pytest.mark.parametrize("element", ["Action", "NotAction"])
 @pytest.mark.parametrize(
-    "action", ["s3:GetObjet", "s3:Gett*", "GetObject", "s3:", "admin:CreateUsr", "iam:CreateUsr"]
+    "action",
+    [
+        *("s3:GetObjet", "s3:Gett*", "GetObject", "s3:", "admin:CreateUsr", "iam:CreateUsr"),
+        *(" s3:GetObject", "s3 :GetObject", "aws:s3:GetObject"),
+    ],
 )
 def test_a_misspelled_action_opens_only_if_it_is_stored(element, action):
     document = {
@@ -126,6 +130,18 @@ def test_a_misspelled_action_opens_only_if_it_is_stored(element, action):
         parse_new_policy(json.dumps(document), Kind.IDENTITY, is_like_minio=True)
     with pytest.raises(PolicyError, match="invalid action"):
         translate_policy(document)
+
+
+@pytest.mark.parametrize(
+    ("fields", "mistake"),
+    [
+        ({"NotAction": "s4:DeleteObject", "Resource": "*"}, "s4:DeleteObject"),
+        ({"Action": "admin:*", "Conditon": {"Bool": {"aws:SecureTransport": "true"}}}, "Conditon"),
+    ],
+)
+def test_the_translation_drops_no_misspelled_restriction(fields, mistake):
+    with pytest.raises(PolicyError, match=mistake):
+        translate_policy({"Statement": [{"Effect": "Allow", **fields}]})
 
 
 def test_minios_dialect_distinguishes_case():
