@@ -13,6 +13,7 @@ from atoll.features import FeatureUnavailableError
 from atoll.http.admission import RETRY_AFTER, SHED, release_slot
 from atoll.http.asgi import Receive, Scope, Send
 from atoll.log import request_id
+from atoll.ticking import is_idle
 from atoll.world import wall_s
 from storage.auth.audit import record_change
 from storage.auth.keys import SECRET_KEY_RANDOM_BYTES, AccessKey, Keys, new_secret_key
@@ -207,7 +208,8 @@ class AdminApp:
             authorization = request.headers.get(b"authorization", b"")
             key = await identify_scraper(authorization, services.keys, wall_s(services.world.clock))
             self._require_operator(request, key, "admin:Prometheus")
-            request.scope["atoll"]["key"] = key
+            if not is_idle():  # storing the key's last use would keep the disks from sleeping
+                request.scope["atoll"]["key"] = key
         release_slot()
         return Response(200, [_TEXT], await self._metrics.page(request.raw_path))
 

@@ -13,6 +13,7 @@ from contextlib import aclosing, suppress
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from atoll.ticking import is_idle
 from atoll.world import World, wall_s
 from storage.duties.failures import isolate, isolate_object
 from storage.model.container import ContainerRecord
@@ -104,6 +105,7 @@ class Lifecycle:
         self._multipart = multipart
         self._day_s = day_s
         self._configurations = Configurations(engine)
+        self._unstored: Progress | None = None
 
     async def run_once(
         self,
@@ -121,7 +123,8 @@ class Lifecycle:
         def must_stop() -> bool:
             return report.versions >= versions_max or is_interrupted()
 
-        progress = await self._progress()
+        stored = await self._progress()
+        progress, self._unstored = self._unstored or stored, None
         async with aclosing(
             configured_buckets(self._engine, LIFECYCLE, progress.bucket)
         ) as buckets:
@@ -133,9 +136,14 @@ class Lifecycle:
                 with isolate(f"bucket {bucket.name}"):
                     stopped = await self._walk(bucket, start, calendar, report, must_stop)
                 if stopped is not None:
-                    await self._keep(Progress(bucket.name, stopped))
+                    progress = Progress(bucket.name, stopped)
+                    # A pass that finds nothing due must not keep idle disks from sleeping.
+                    if is_idle() and not (report.expired or report.removed):
+                        self._unstored = progress
+                    else:
+                        await self._keep(progress)
                     return report
-        if progress != Progress():
+        if stored != Progress():
             await self._keep(Progress())
         report.is_complete = True
         return report

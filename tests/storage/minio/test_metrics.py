@@ -3,12 +3,14 @@
 import hmac
 import json
 from base64 import urlsafe_b64encode
+from random import Random
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
+from atoll.ticking import set_idle, share_ticks
 from storage.minio.metrics import Sample, capacity_samples, exposition
 from storage.model.errors import UnavailableError
 from storage.model.policies import parse_policy
@@ -84,12 +86,25 @@ async def test_a_scrape_needs_a_token_of_the_operators_account(root):
         bearer(root, exp=None),
         bearer(root, iss="another"),
         bearer(root, sub=["root"]),
+        bearer(root, sub="\ud800"),
         bearer(s3.clients["other:admin"]),
         bearer(await add_user(root, "app", "readwrite")),
     ]:
         assert (await get(s3, "cluster", token)).status == 403, token
     await admin(root, "PUT set-user-status?accessKey=monitor&status=disabled")
     assert (await get(s3, "cluster", bearer(monitor))).status == 403
+
+
+@pytest.mark.parametrize("is_public", [False])
+async def test_a_scrape_of_an_idle_node_stores_no_use_of_its_key(root):
+    s3 = root._s3
+    s3.minio = AsyncMock(side_effect=s3.minio.__call__)
+    share_ticks(Random(0))
+    for idle in (False, True):
+        set_idle(idle=idle)
+        assert (await get(s3, "cluster", bearer(root))).status == 200
+        scope = s3.minio.call_args.args[0]
+        assert ("key" in scope["atoll"]) != idle
 
 
 async def test_the_pages_of_a_degraded_cluster(root):

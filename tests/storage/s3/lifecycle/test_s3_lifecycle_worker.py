@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from random import Random
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
+from atoll.ticking import set_idle, share_ticks
 from storage.s3.lifecycle.worker import Lifecycle, LifecycleReport
 from tests.storage.s3.bucket_steps import BUCKET, make_bucket
 from tests.storage.s3.lifecycle.lifecycle_steps import (
@@ -152,6 +155,20 @@ async def test_an_interrupted_run_stores_its_progress(s3: S3, tester: Client) ->
     first = await worker_of(s3).run_once(is_interrupted=iter([False, False, True]).__next__)
     second = await worker_of(s3).run_once()
     assert [(one.versions, one.is_complete) for one in (first, second)] == [(2, False), (3, True)]
+
+
+async def test_an_idle_node_writes_only_if_something_is_due(s3, tester, worker, monkeypatch):
+    await make_bucket(tester, *"abcde")
+    await set_rules(tester, rule(Expiration={"Days": 1}))
+    put_object = AsyncMock(wraps=s3.memory.store.put_object)
+    monkeypatch.setattr(s3.memory.store, "put_object", put_object)
+    share_ticks(Random(0))
+    set_idle(idle=True)
+    assert [(await worker.run_once(2)).versions for _ in range(6)] == [2, 2, 1] * 2
+    put_object.assert_not_called()
+    pass_days(s3, 2)
+    assert [(await worker.run_once(2)).expired for _ in range(3)] == [2, 2, 1]
+    put_object.assert_called()
 
 
 async def test_a_bucket_that_is_gone_ends_no_walk(
