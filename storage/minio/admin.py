@@ -7,8 +7,6 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
-import trio
-
 from atoll.features import FeatureUnavailableError
 from atoll.http.admission import RETRY_AFTER, SHED, release_slot
 from atoll.http.asgi import Receive, Scope, Send
@@ -85,7 +83,7 @@ class AdminApp:
         self._authentication = Authentication(
             services.keys, services.sessions, settings, services.world.clock
         )
-        self._derivations = trio.CapacityLimiter(1)  # each takes 64 MiB
+        self._derivations = services.world.threads.limited(1)  # each takes 64 MiB
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request. On cancel: a change is complete, or has not happened."""
@@ -143,9 +141,7 @@ class AdminApp:
         body = await request.document(BODY_BYTES_MAX)
         release_slot()
         if route.decrypts:
-            body = await trio.to_thread.run_sync(
-                decrypt, body, key.secret, limiter=self._derivations
-            )
+            body = await self._derivations.run(decrypt, body, key.secret)
         try:
             result = await self._perform(request, key, route, body, calls)
         except (AdminError, IamError):
@@ -156,8 +152,7 @@ class AdminApp:
             return Response(route.empty_status)
         body = json.dumps(result).encode()
         if route.encrypts:
-            seal = partial(encrypt, body, key.secret, self._random)
-            body = await trio.to_thread.run_sync(seal, limiter=self._derivations)
+            body = await self._derivations.run(encrypt, body, key.secret, self._random)
         return Response(200, [_JSON], body)
 
     async def _perform(

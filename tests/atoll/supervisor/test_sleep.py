@@ -1,5 +1,6 @@
 """When an unused process exits, and what starts it again."""
 
+import select
 import socket
 from functools import partial
 from pathlib import Path
@@ -113,6 +114,7 @@ async def test_a_probe_of_the_port_does_not_restart_control_again_and_again(auto
     sleeper = Sleeper(context, AsyncMock(return_value=True))
     with socket.create_server(("127.0.0.1", 0)) as listener:
         socket.create_connection(listener.getsockname()).close()
+        assert select.select([listener], [], [], 60)[0]  # the clock would not wait for the kernel
         async with trio.open_nursery() as nursery:
             options = {"world": context.world, "stopping": context.stopping}
             options["open_connections"] = sleeper.connections

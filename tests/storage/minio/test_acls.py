@@ -57,7 +57,9 @@ async def test_the_owner_reads_an_anonymous_upload_of_an_earlier_release(grants,
 
 
 @pytest.mark.parametrize(("settings", "headers"), [(S3Settings(), {}), (LIKE_MINIO, PUBLIC)])
-async def test_grants_agree_with_the_authorizer_about_anonymous_uploads(settings, headers):
+async def test_grants_agree_with_the_authorizer_about_anonymous_uploads(
+    autojump_clock, settings, headers
+):
     async with open_worker(settings) as worker:
         s3 = worker.s3
         root = await provide(s3, "bucket:upload")
