@@ -108,6 +108,7 @@ class RosterFile:
 
     def __init__(self, folder: Path, *, is_writer: bool = False) -> None:
         self._state: object = None
+        self._last_state = -1, b""
         self._read: dict[object, Any] = {}
         try:
             self._environment = lmdb.open(
@@ -137,10 +138,13 @@ class RosterFile:
 
         It is empty before the first one.
         """
-        transaction = self._environment.begin()
-        state: bytes | None = transaction.get(_STATE)
-        transaction.abort()
-        return state or b""
+        commit, state = self._last_state
+        # A transaction changes the mapped lock file, which would keep an idle disk from sleeping.
+        if commit != self._environment.info()["last_txnid"]:
+            with self._environment.begin() as transaction:
+                state = transaction.get(_STATE) or b""
+                self._last_state = transaction.id(), state
+        return state
 
     def revision(self) -> int:
         """Return the last revision of the tables in the roster; -1 if all must be written again."""
