@@ -24,7 +24,7 @@ from storage.s3.iam.store import DirectoryStore, KeyLimits
 from tests.dashboard.dashboard_cloud import ALL_BUT_THE_STORE, DashboardCloud, dashboard_cloud
 from tests.dashboard.test_guards import MARKUP, check
 from tests.dashboard.test_object_pages import post, status_of, store
-from tests.dashboard.text_browser import Browser, Page
+from tests.dashboard.text_browser import PATIENCE_S, Browser, Page
 
 SIGN_IN = "Sign in to Atoll"
 WRITE = "ListBucket GetObject PutObject DeleteObject"
@@ -78,7 +78,9 @@ class Store:
 
 
 @pytest.fixture
-async def atoll(tmp_path: Path, request) -> AsyncIterator[Store]:
+async def atoll(tmp_path: Path, request, monkeypatch) -> AsyncIterator[Store]:
+    # On a busy machine, the short deadline would make a valid key look unknown.
+    monkeypatch.setattr("identity.facade.key_logins.LOOKUP_DEADLINE_S", PATIENCE_S)
     settings = getattr(request, "param", None)
     async with dashboard_cloud(tmp_path, settings, ALL_BUT_THE_STORE) as cloud:
         root = await cloud.signed_in()

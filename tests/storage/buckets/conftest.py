@@ -16,7 +16,7 @@ def like_minio():
 
 
 @pytest.fixture
-async def s3(autojump_clock, like_minio):
+async def s3(like_minio):
     async with s3_api(S3Settings(minio_compatibility=like_minio)) as api:
         yield api
 

@@ -138,12 +138,12 @@ async def test_a_restore_asks_first_and_can_be_undone(s3, tester):
     await run("bucket set photos --keep-deleted 7d")
     for key in "ab":
         await tester.request("PUT", f"/photos/{key}", body=key.encode())
-    s3.memory.world.clock.skipped_s += 60
+    s3.memory.world.clock.skipped_s += 7200
     await tester.request("DELETE", "/photos/b")
-    assert "restore  b\n1 to restore" in await run("bucket restore photos --to 30s --dry-run")
-    await run("bucket restore photos --to 30s", answer="n\n", fails="nothing was changed")
+    assert "restore  b\n1 to restore" in await run("bucket restore photos --to 1h --dry-run")
+    await run("bucket restore photos --to 1h", answer="n\n", fails="nothing was changed")
     assert (await tester.request("GET", "/photos/b")).status == 404
-    output = await run(f"bucket restore photos --to 30s --endpoint-url {URL}", answer="y\n")
+    output = await run(f"bucket restore photos --to 1h --endpoint-url {URL}", answer="y\n")
     assert output.count(f"Z --endpoint-url={URL}\n") == 2
     assert output.endswith("1 restored (0 KiB), 0 deleted, 0 skipped, 1 unchanged.\n")
     assert (await tester.request("GET", "/photos/b")).body == b"b"

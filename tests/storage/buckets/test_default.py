@@ -3,8 +3,6 @@
 import io
 import tarfile
 
-import pytest
-
 from storage.auth.static_users import identity_of
 from storage.s3.configuration import Configurations
 from storage.s3.configured_buckets import configured_buckets
@@ -14,8 +12,6 @@ from storage.s3.provisioning import provide_buckets
 from storage.s3.settings import S3Settings
 from tests.storage.s3.s3_harness import USERS, s3_api
 from tests.storage.swift.swift_harness import swift_api
-
-pytestmark = pytest.mark.usefixtures("autojump_clock")
 
 
 async def protected(engine):
@@ -27,7 +23,7 @@ async def protected(engine):
     return buckets
 
 
-async def test_s3_and_provisioning():
+async def test_s3_and_provisioning(autojump_clock):
     async with s3_api(S3Settings(keep_deleted_days=7)) as s3:
         tester, engine = s3.clients["test:tester"], s3.memory.store
         await engine.create_container("AUTH_test", "older", {})
@@ -42,7 +38,7 @@ async def test_s3_and_provisioning():
         assert VERSIONING not in (await engine.container("AUTH_test", "older")).values
 
 
-async def test_swift():
+async def test_swift(autojump_clock):
     archive = io.BytesIO()
     with tarfile.open(fileobj=archive, mode="w") as tar:
         tar.addfile(tarfile.TarInfo("extracted/empty"))

@@ -19,7 +19,7 @@ OTHER_RULES = [
 ]
 
 
-async def test_other_rules_stay(bucket, tester):
+async def test_other_rules_stay(bucket, tester, autojump_clock):
     await tester.call(
         "PutBucketLifecycleConfiguration",
         Bucket="photos",
@@ -37,7 +37,7 @@ async def test_other_rules_stay(bucket, tester):
         assert stored["TransitionDefaultMinimumObjectSize"] == "varies_by_storage_class"
 
 
-async def test_only_a_shorter_period_endangers_existing_versions(bucket):
+async def test_only_a_shorter_period_endangers_existing_versions(bucket, autojump_clock):
     await set_versioning(bucket, is_on=False)
     assert not (await read_protection(bucket)).is_shortened_by(1)
     await keep_deleted(bucket, 7)
@@ -50,7 +50,9 @@ async def test_only_a_shorter_period_endangers_existing_versions(bucket):
 
 
 @pytest.mark.parametrize("like_minio", [True])
-async def test_a_rule_that_counts_versions_is_shorter_than_any_period(bucket, tester):
+async def test_a_rule_that_counts_versions_is_shorter_than_any_period(
+    bucket, tester, autojump_clock
+):
     rule = {"ID": "few", "Filter": {}, "Status": "Enabled"}
     rule["NoncurrentVersionExpiration"] = {"NewerNoncurrentVersions": 3}
     await set_rules(tester, rule, bucket="photos")
@@ -62,7 +64,9 @@ async def test_a_rule_that_counts_versions_is_shorter_than_any_period(bucket, te
 @pytest.mark.parametrize(
     ("prefix", "kept"), [("logs/", {}), ("", {"NewerNoncurrentVersions": 3})], ids=str
 )
-async def test_replacing_an_edited_rule_endangers_what_it_spared(bucket, tester, prefix, kept):
+async def test_replacing_an_edited_rule_endangers_what_it_spared(
+    bucket, tester, prefix, kept, autojump_clock
+):
     await set_versioning(bucket, is_on=True)
     rule = {"ID": RULE_ID, "Filter": {"Prefix": prefix}, "Status": "Enabled"}
     rule["NoncurrentVersionExpiration"] = {"NoncurrentDays": 7, **kept}
@@ -70,6 +74,6 @@ async def test_replacing_an_edited_rule_endangers_what_it_spared(bucket, tester,
     assert (await read_protection(bucket)).is_shortened_by(30)
 
 
-async def test_a_missing_bucket_is_an_error(client):
+async def test_a_missing_bucket_is_an_error(client, autojump_clock):
     with pytest.raises(RemoteS3Error, match="NoSuchBucket"):
         await keep_deleted(Bucket(client, "missing"), 7)

@@ -93,7 +93,7 @@ async def random_step(s3, bucket, random):
 @pytest.mark.slow
 @pytest.mark.sample(seed=[1])
 @pytest.mark.parametrize("seed", range(24))
-async def test_random_histories_against_a_model(s3, bucket, client, seed):
+async def test_random_histories_against_a_model(s3, bucket, client, seed, autojump_clock):
     random, states = Random(seed), []
     for step in range(30):
         if step == seed % 8:
@@ -123,7 +123,9 @@ async def test_random_histories_against_a_model(s3, bucket, client, seed):
         assert await contents(client) == before
 
 
-async def test_objects_from_before_versioning_return_within_a_prefix(bucket, client):
+async def test_objects_from_before_versioning_return_within_a_prefix(
+    bucket, client, autojump_clock
+):
     await write(bucket, pa="1", pb="2", pc="3", q="4")
     await keep_deleted(bucket, 7)
     time_ms = await now_ms(bucket)
@@ -134,7 +136,9 @@ async def test_objects_from_before_versioning_return_within_a_prefix(bucket, cli
 
 
 @pytest.mark.parametrize("later_days", [1, 30, None])
-async def test_an_object_whose_version_has_expired_is_not_deleted(s3, bucket, client, later_days):
+async def test_an_object_whose_version_has_expired_is_not_deleted(
+    s3, bucket, client, later_days, autojump_clock
+):
     await keep_deleted(bucket, 1)
     await write(bucket, old="1")
     time_ms = await now_ms(bucket)
@@ -147,7 +151,9 @@ async def test_an_object_whose_version_has_expired_is_not_deleted(s3, bucket, cl
     assert await restore(bucket, time_ms, is_best_effort=True) == {"old": "delete"}
 
 
-async def test_an_older_version_does_not_stand_in_for_an_expired_one(s3, bucket, tester):
+async def test_an_older_version_does_not_stand_in_for_an_expired_one(
+    s3, bucket, tester, autojump_clock
+):
     await set_versioning(bucket, is_on=True)
     expiration = {"NoncurrentDays": 1}
     rule = steps.rule(Filter={"ObjectSizeGreaterThan": 3}, NoncurrentVersionExpiration=expiration)
@@ -169,7 +175,7 @@ async def keep_newest(bucket, tester, count):
 @pytest.mark.parametrize("like_minio", [True])
 @pytest.mark.parametrize("is_rule_deleted", [False, True])
 async def test_an_object_that_had_too_many_versions_is_not_deleted(
-    s3, bucket, client, tester, is_rule_deleted
+    s3, bucket, client, tester, is_rule_deleted, autojump_clock
 ):
     await keep_newest(bucket, tester, 1)
     await write(bucket, busy="1", calm="2")
@@ -186,7 +192,9 @@ async def test_an_object_that_had_too_many_versions_is_not_deleted(
 
 
 @pytest.mark.parametrize("like_minio", [True])
-async def test_the_preview_warns_that_copies_displace_counted_versions(bucket, tester, capsys):
+async def test_the_preview_warns_that_copies_displace_counted_versions(
+    bucket, tester, capsys, autojump_clock
+):
     await keep_newest(bucket, tester, 2)
     await write(bucket, k="1")
     await trio.sleep(2)
@@ -195,7 +203,9 @@ async def test_the_preview_warns_that_copies_displace_counted_versions(bucket, t
     assert "oldest version for good" in capsys.readouterr().out
 
 
-async def test_a_suspended_bucket_is_refused_and_its_null_version_survives(bucket, client):
+async def test_a_suspended_bucket_is_refused_and_its_null_version_survives(
+    bucket, client, autojump_clock
+):
     await set_versioning(bucket, is_on=True)
     await write(bucket, k="1")
     await set_versioning(bucket, is_on=False)
@@ -209,7 +219,7 @@ async def test_a_suspended_bucket_is_refused_and_its_null_version_survives(bucke
     assert await contents(client) == {"k": "3"}
 
 
-async def test_a_locked_object_is_restored(bucket, client, tester):
+async def test_a_locked_object_is_restored(bucket, client, tester, autojump_clock):
     await set_versioning(bucket, is_on=True)
     rule = {"DefaultRetention": {"Mode": "COMPLIANCE", "Days": 1}}
     lock = {"ObjectLockEnabled": "Enabled", "Rule": rule}
@@ -221,7 +231,7 @@ async def test_a_locked_object_is_restored(bucket, client, tester):
     assert await contents(client) == {"a": "1"}
 
 
-async def test_writes_since_the_start_win(bucket, client, monkeypatch):
+async def test_writes_since_the_start_win(bucket, client, monkeypatch, autojump_clock):
     monkeypatch.setattr(restore_module, "AT_ONCE", 1)
     await keep_deleted(bucket, 7)
     await write(bucket, a="1", b="2", y="3")
@@ -234,7 +244,9 @@ async def test_writes_since_the_start_win(bucket, client, monkeypatch):
 
 
 @pytest.mark.parametrize("writes", range(4))
-async def test_an_interrupted_restore_resumes_without_duplicates(bucket, client, writes):
+async def test_an_interrupted_restore_resumes_without_duplicates(
+    bucket, client, writes, autojump_clock
+):
     await keep_deleted(bucket, 7)
     await write(bucket, a="1", b="2", c="3")
     time_ms = await now_ms(bucket)

@@ -16,7 +16,7 @@ from tests.storage.buckets.accident import CHANGES, PLACE, before_accident, cont
 from tests.storage.buckets.test_restore import version_ids
 from tests.storage.proxy.test_full_devices import fill
 
-pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("autojump_clock")]
+pytestmark = pytest.mark.slow
 THREE = {"devices": 3, "replicas": 3}
 KEYS = "deleted", "new", "overwritten", "parts", "parts", "parts", "parts", "relabelled"
 """What the command writes, in order: `parts` takes an upload with two parts."""
@@ -60,7 +60,7 @@ async def check_stopped(accident, result, *phrases):
 @pytest.mark.parametrize("is_slow", [False, True])
 @pytest.mark.parametrize("write", [0, 2, 3, 4, 5, 6, 7])
 @pytest.mark.usefixtures("one_by_one")
-async def test_the_disks_fill_up(write, is_slow, monkeypatch):
+async def test_the_disks_fill_up(write, is_slow, monkeypatch, autojump_clock):
     async with before_accident(**THREE) as (s3, accident):
         await accident.happen()
         if is_slow:  # the error then comes with status 200
@@ -78,7 +78,7 @@ async def test_the_disks_fill_up(write, is_slow, monkeypatch):
 
 @pytest.mark.sample(spare_bytes=[7000])
 @pytest.mark.parametrize("spare_bytes", [0, 2500, 4000, 7000, 8100])
-async def test_the_quota_is_reached(spare_bytes):
+async def test_the_quota_is_reached(spare_bytes, autojump_clock):
     async with before_accident() as (s3, accident):
         await accident.happen()
         await set_quota(s3, spare_bytes)
@@ -89,7 +89,7 @@ async def test_the_quota_is_reached(spare_bytes):
 
 
 @pytest.mark.long
-async def test_the_period_changes_at_the_quota_but_not_on_full_disks():
+async def test_the_period_changes_at_the_quota_but_not_on_full_disks(autojump_clock):
     async with before_accident(**THREE) as (s3, accident):
         await set_quota(s3, 0)
         await keep_deleted(accident.bucket, 3)
@@ -109,7 +109,7 @@ async def test_the_period_changes_at_the_quota_but_not_on_full_disks():
 @pytest.mark.sample(dead=[1], write=[2])
 @pytest.mark.parametrize("write", [0, 2, 5])
 @pytest.mark.parametrize("dead", [1, 2])
-async def test_a_node_dies_and_another_has_missed_the_mistake(dead, write):
+async def test_a_node_dies_and_another_has_missed_the_mistake(dead, write, autojump_clock):
     async with before_accident(**THREE) as (s3, accident):
         only_dead(s3, 0)
         await accident.happen()
@@ -128,7 +128,7 @@ async def test_a_node_dies_and_another_has_missed_the_mistake(dead, write):
 @pytest.mark.parametrize("dead", range(3))
 @pytest.mark.parametrize("write", range(8))
 @pytest.mark.usefixtures("one_by_one")
-async def test_two_nodes_die(write, dead):
+async def test_two_nodes_die(write, dead, autojump_clock):
     async with before_accident(**THREE) as (s3, accident):
         await accident.happen()
 
@@ -143,7 +143,7 @@ async def test_two_nodes_die(write, dead):
         await accident.undo()
 
 
-async def test_a_lone_replica_that_has_missed_the_mistake_is_not_believed():
+async def test_a_lone_replica_that_has_missed_the_mistake_is_not_believed(autojump_clock):
     for_reader.set(True)  # as a worker does for a GET
     async with before_accident(**THREE, policies=["3,available"]) as (s3, accident):
         only_dead(s3, 0)
@@ -155,7 +155,9 @@ async def test_a_lone_replica_that_has_missed_the_mistake_is_not_believed():
             await accident.restore()
 
 
-async def test_a_listed_delete_marker_of_a_failed_deletion_is_not_believed(monkeypatch):
+async def test_a_listed_delete_marker_of_a_failed_deletion_is_not_believed(
+    monkeypatch, autojump_clock
+):
     async with before_accident(**THREE) as (s3, accident):
         await accident.put("new", 300, "new")
         send = Writes.send
@@ -178,7 +180,7 @@ async def test_a_listed_delete_marker_of_a_failed_deletion_is_not_believed(monke
         assert await contents(accident.bucket) == accident.expected
 
 
-async def test_a_listed_delete_marker_that_no_read_finds_is_reported():
+async def test_a_listed_delete_marker_that_no_read_finds_is_reported(autojump_clock):
     async with before_accident() as (_, accident):
         await accident.put("new", 300, "new")
         await accident.bucket.request("DELETE", "new")
@@ -194,7 +196,9 @@ async def test_a_listed_delete_marker_that_no_read_finds_is_reported():
         assert "new  It is listed as deleted, but that deletion has not finished" in result.output
 
 
-async def test_a_node_of_an_older_release_answers_after_the_first_changes(monkeypatch):
+async def test_a_node_of_an_older_release_answers_after_the_first_changes(
+    monkeypatch, autojump_clock
+):
     monkeypatch.setattr(restore_module, "BATCH_SIZE", 2)
     async with before_accident() as (_, accident):
         await accident.happen()
@@ -214,7 +218,7 @@ async def test_a_node_of_an_older_release_answers_after_the_first_changes(monkey
 @pytest.mark.sample(write=[0])
 @pytest.mark.parametrize("write", range(8))
 @pytest.mark.usefixtures("one_by_one")
-async def test_the_answer_to_a_write_is_lost(write, monkeypatch):
+async def test_the_answer_to_a_write_is_lost(write, monkeypatch, autojump_clock):
     async with before_accident() as (_, accident):
         await accident.happen()
         (client,) = accident.connection._clients
@@ -238,7 +242,7 @@ async def test_the_answer_to_a_write_is_lost(write, monkeypatch):
 @pytest.mark.sample(write=[5])
 @pytest.mark.parametrize("write", range(8))
 @pytest.mark.usefixtures("one_by_one")
-async def test_the_command_is_killed(write):
+async def test_the_command_is_killed(write, autojump_clock):
     async with before_accident() as (_, accident):
         await accident.happen()
         with trio.CancelScope() as process:

@@ -24,7 +24,7 @@ from tests.storage.sharder.shard_steps import replacing, split
 from tests.storage.sites.test_standby_moves import MovingBucket
 from tests.storage.sites.two_sites import two_sites
 
-pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("autojump_clock")]
+pytestmark = pytest.mark.slow
 THREE = {"devices": 3, "replicas": 3}
 CODED = ("copies=3,default", "coded=ec:2+1")
 
@@ -37,7 +37,7 @@ def small_batches(monkeypatch):
 
 @pytest.mark.sample(write=[1])
 @pytest.mark.parametrize("write", range(8))
-async def test_shards_are_split_again_during_the_restore(write):
+async def test_shards_are_split_again_during_the_restore(write, autojump_clock):
     async with before_accident() as (s3, accident):
         store = s3.memory.store
         await split(store, b"o", place=PLACE)
@@ -48,7 +48,7 @@ async def test_shards_are_split_again_during_the_restore(write):
 
 
 @pytest.mark.long
-async def test_a_split_lasts_as_long_as_the_restore():
+async def test_a_split_lasts_as_long_as_the_restore(autojump_clock):
     async with before_accident(devices=5, replicas=3) as (s3, accident):
         await accident.happen()
         async with replacing(s3.memory.store, PLACE):
@@ -59,7 +59,7 @@ async def test_a_split_lasts_as_long_as_the_restore():
 @pytest.mark.sample(write=[None], storage_class=["GLACIER"])
 @pytest.mark.parametrize("storage_class", ["GLACIER", "STANDARD_IA"])
 @pytest.mark.parametrize("write", [None, *range(8)])
-async def test_old_versions_return_from_a_tier(write, storage_class):
+async def test_old_versions_return_from_a_tier(write, storage_class, autojump_clock):
     async with before_accident(**THREE, policies=POLICIES) as (s3, accident):
         moves = [{"NoncurrentDays": 30, "StorageClass": storage_class}]
         archive = rule(Filter=ANY_SIZE, NoncurrentVersionTransitions=moves)
@@ -83,7 +83,7 @@ async def test_old_versions_return_from_a_tier(write, storage_class):
 @pytest.mark.long
 @pytest.mark.parametrize("markers", ["Enabled", "Disabled"])
 @pytest.mark.parametrize("is_behind", [False, True])
-async def test_the_destination_of_replication_follows(is_behind, markers):
+async def test_the_destination_of_replication_follows(is_behind, markers, autojump_clock):
     async with before_accident() as (s3, accident):
         copies = accident.connection.bucket("copies")
         await copies.request("PUT")
@@ -105,7 +105,7 @@ async def test_the_destination_of_replication_follows(is_behind, markers):
 
 @pytest.mark.long
 @pytest.mark.parametrize("is_promoted", [False, True])
-async def test_both_sites_end_up_equal(is_promoted):
+async def test_both_sites_end_up_equal(is_promoted, autojump_clock):
     async with two_sites() as (a, b), connected(a.s3) as to_a, connected(b.s3) as to_b:
         at_a, at_b = await protected(to_a), Accident(to_b)
         await b.follow(a)
@@ -129,7 +129,7 @@ async def test_both_sites_end_up_equal(is_promoted):
 
 @pytest.mark.sample(write=[4])
 @pytest.mark.parametrize("write", range(8))
-async def test_a_whole_move_to_erasure_coding_overtakes_the_restore(write):
+async def test_a_whole_move_to_erasure_coding_overtakes_the_restore(write, autojump_clock):
     async with before_accident(**THREE, policies=CODED) as (s3, accident):
         await accident.happen()
         accident.at_write(write, lambda: move_bucket(s3.memory, *PLACE, 1))
@@ -139,7 +139,7 @@ async def test_a_whole_move_to_erasure_coding_overtakes_the_restore(write):
 
 @pytest.mark.long
 @pytest.mark.parametrize("stage", Stage)
-async def test_a_restore_in_each_stage_of_a_move(stage):
+async def test_a_restore_in_each_stage_of_a_move(stage, autojump_clock):
     async with before_accident(**THREE, policies=CODED) as (s3, accident):
         await accident.happen()
         results = []
@@ -155,7 +155,7 @@ async def test_a_restore_in_each_stage_of_a_move(stage):
 
 @pytest.mark.long
 @pytest.mark.parametrize("write", range(8))
-async def test_a_move_runs_beside_the_restore(write):
+async def test_a_move_runs_beside_the_restore(write, autojump_clock):
     async with before_accident(**THREE, policies=CODED) as (s3, accident):
         await accident.happen()
         async with trio.open_nursery() as nursery:

@@ -79,13 +79,15 @@ async def delete_and_undelete(bucket, key, *ignored):
         ([1200], {"ChecksumAlgorithm": "CRC32", "ChecksumType": "FULL_OBJECT"}),
     ],
 )
-async def test_all_attributes_return(bucket, tester, cuts, extra):
+async def test_all_attributes_return(bucket, tester, cuts, extra, autojump_clock):
     await upload(tester, "k", cuts, **ATTRIBUTES, **extra)
     await delete_and_undelete(bucket, "k", *(["etag"] if extra is KMS else []))
 
 
 @pytest.mark.parametrize("cuts", [[], [1000, 3000]])
-async def test_an_object_above_the_limit_of_a_copy_returns(bucket, tester, monkeypatch, cuts):
+async def test_an_object_above_the_limit_of_a_copy_returns(
+    bucket, tester, monkeypatch, cuts, autojump_clock
+):
     monkeypatch.setattr(versions, "COPY_SIZE_BYTES_MAX", 1500)
     monkeypatch.setattr(versions, "COMPARED_SIZE_BYTES", 1500)
     monkeypatch.setattr("storage.s3.objects.sources.SIZE_BYTES_MAX", 1500)
@@ -94,7 +96,7 @@ async def test_an_object_above_the_limit_of_a_copy_returns(bucket, tester, monke
 
 
 @pytest.mark.parametrize("key", ["a b+c%2F", "../é//", "/k", "x?versionId=null", "\x01\r\n<&"])
-async def test_any_key_returns(bucket, key):
+async def test_any_key_returns(bucket, key, autojump_clock):
     await bucket.request("PUT", key, body=DATA)
     await delete_and_undelete(bucket, key)
 
@@ -105,7 +107,7 @@ async def test_any_key_returns(bucket, key):
 )
 @pytest.mark.parametrize("encryption", [{}, KMS])
 async def test_a_version_of_the_same_size_is_not_taken_for_a_copy(
-    bucket, tester, change, encryption
+    bucket, tester, change, encryption, autojump_clock
 ):
     for fields in {}, change:
         await tester.call(
@@ -116,7 +118,7 @@ async def test_a_version_of_the_same_size_is_not_taken_for_a_copy(
 
 
 @pytest.mark.parametrize("cuts", [[], [1000]])
-async def test_a_write_since_the_listing_wins(bucket, tester, cuts):
+async def test_a_write_since_the_listing_wins(bucket, tester, cuts, autojump_clock):
     await upload(tester, "k", cuts)
     await bucket.request("DELETE", "k")
     marker, original = [version async for version in bucket.versions("k")]
@@ -128,7 +130,7 @@ async def test_a_write_since_the_listing_wins(bucket, tester, cuts):
     assert (await bucket.request("GET", "k")).body == b"newer"
 
 
-async def test_what_cannot_be_restored_is_refused(bucket, tester):
+async def test_what_cannot_be_restored_is_refused(bucket, tester, autojump_clock):
     await upload(tester, "secret", [], **CUSTOMER_KEY)
     await upload(tester, "present", [])
     for key in "secret", "pre":
@@ -141,7 +143,9 @@ async def test_what_cannot_be_restored_is_refused(bucket, tester):
         await undelete(bucket, "secret")
 
 
-async def test_parts_that_are_too_small_for_an_upload_are_joined(s3, bucket, tester):
+async def test_parts_that_are_too_small_for_an_upload_are_joined(
+    s3, bucket, tester, autojump_clock
+):
     await upload(tester, "k", [1000, 3000], **ATTRIBUTES)
     multipart = s3.app.services.multipart
     multipart._settings = replace(multipart._settings, part_size_bytes_min=2000)
@@ -149,7 +153,7 @@ async def test_parts_that_are_too_small_for_an_upload_are_joined(s3, bucket, tes
     assert "Uploads" not in await tester.call("ListMultipartUploads", Bucket="photos")
 
 
-async def test_a_copy_leaves_the_class_for_noncurrent_versions(bucket, tester):
+async def test_a_copy_leaves_the_class_for_noncurrent_versions(bucket, tester, autojump_clock):
     await upload(tester, "k", [], StorageClass="GLACIER")
     await bucket.request("DELETE", "k")
     marker, original = [version async for version in bucket.versions("k")]
