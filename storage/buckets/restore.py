@@ -21,6 +21,7 @@ from storage.buckets.versions import (
     NotRestoredError,
     NotVersionedError,
     add_delete_marker,
+    has_segments,
     is_copy,
     is_stored,
     restore_version,
@@ -29,6 +30,8 @@ from storage.s3 import bucket_details as details
 
 BATCH_SIZE: Final = 1000
 AT_ONCE: Final = 8
+DEFERRED_MAX: Final = 10_000
+"""How many of Swift's large objects wait for the other objects, which may be their segments."""
 _CHANGED: Final = "It was written during the restore."
 _UNFINISHED: Final = "It is listed as deleted, but that deletion has not finished."
 _FATAL: Final = frozenset(
@@ -107,7 +110,9 @@ class Restore:
     async def run(
         self, report: Callable[[Outcome], None], *, is_preview: bool, after: str = ""
     ) -> None:
-        """Restore the objects after a key, and report each in order. On cancel: repeat it.
+        """Restore the objects after a key, and report each. On cancel: repeat it.
+
+        A preview reports them in order. Otherwise Swift's large objects come last.
 
         Raises:
             RemoteS3Error: the store is unavailable, or would refuse the other objects too. It is
@@ -115,7 +120,8 @@ class Restore:
             NotVersionedError: versioning is not enabled.
             OperatorError: a node of an older release has answered.
         """
-        async with aclosing(self._batches(after)) as batches:
+        batches = self._batches(after) if is_preview else self._segments_first(after)
+        async with aclosing(batches):
             async for batch in batches:
                 await self._run_batch(batch, report, is_preview)
 
@@ -147,13 +153,38 @@ class Restore:
                 batch[-1].add(version, self.time_ms)
         yield batch
 
+    async def _segments_first(self, after: str) -> AsyncGenerator[list[History]]:
+        """Yield batches with the large objects last, because a copy reads the current segments."""
+        deferred: list[History] = []
+        async with aclosing(self._batches(after)) as batches:
+            async for batch in batches:
+                deferred += filter(_needs_segments, batch)
+                yield [history for history in batch if not _needs_segments(history)]
+                if len(deferred) >= DEFERRED_MAX:
+                    yield await gather(self._list_again, deferred, AT_ONCE)
+                    deferred = []
+        if deferred:
+            yield await gather(self._list_again, deferred, AT_ONCE)
+
+    async def _list_again(self, stale: History) -> History:
+        """Refresh a history: the size and ETag of a dynamic large object follow its segments."""
+        history = None
+        async with aclosing(self.bucket.versions(stale.current.key)) as versions:
+            async for version in versions:
+                if version.key != stale.current.key:
+                    break
+                history = history or History(version)
+                history.add(version, self.time_ms)
+        return history or stale
+
     async def _try(self, expiry: Expiry, is_preview: bool, history: History) -> Outcome:
         try:
             return await self._restore(expiry, is_preview, history)
         except NotRestoredError as error:
             reason = str(error)
         except RemoteS3Error as error:
-            if error.is_transient or error.code in _FATAL:
+            # A version whose data is lost gets 500 every time, and must not block the others.
+            if (error.is_transient and error.status != 500) or error.code in _FATAL:
                 raise StoppedError(history.current.key, error) from error
             reason = f"Failed: {error}"
         return Outcome(history.current.key, Action.SKIP, reason=reason)
@@ -200,3 +231,7 @@ class Restore:
             for transition in rule.noncurrent_transitions
         }
         await restore_version(self.bucket, then, current, archives)
+
+
+def _needs_segments(history: History) -> bool:
+    return bool(history.action is Action.RESTORE and history.then and has_segments(history.then))

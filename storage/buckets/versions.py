@@ -17,6 +17,7 @@ from atoll.http.client import HttpAnswer
 from storage.buckets.bucket import Bucket, root_of
 from storage.model.dates import http_date
 from storage.model.timestamp import at_milliseconds
+from storage.s3.attributes.etags import LARGE_SUFFIX
 
 COPY_SIZE_BYTES_MAX: Final = 5 * 2**30
 COMPARED_SIZE_BYTES: Final = 4 * 2**20
@@ -97,9 +98,12 @@ async def restore_version(
         archives: storage classes that the copy does not keep.
 
     Raises:
-        NotRestoredError: the version needs a customer's key, or its metadata cannot be copied.
+        NotRestoredError: the version needs a customer's key, its metadata cannot be copied, or
+            its segments are gone.
         NotVersionedError: versioning was suspended meanwhile.
     """
+    if has_segments(version) and not version.size_bytes:  # its copy would be an empty object
+        raise NotRestoredError("It is a Swift large object whose segments are gone.")
     description = await _describe(bucket, version)
     headers = description.select(_ENCRYPTION, "x-amz-website-redirect-location")
     if (storage_class := version.element.value("StorageClass")) and storage_class not in archives:
@@ -112,6 +116,11 @@ async def restore_version(
             raise
         answer = await copy.run(headers)  # ACLs were disabled since, and grant nothing now
     _check_versioned(bucket, answer)
+
+
+def has_segments(version: ListedObject) -> bool:
+    """Return whether a version is one of Swift's large objects, whose data is in other objects."""
+    return version.etag.endswith(LARGE_SUFFIX)
 
 
 async def add_delete_marker(bucket: Bucket, current: ListedObject) -> None:

@@ -1,0 +1,51 @@
+"""A restore of Swift's large objects, whose data is in other objects."""
+
+import json
+
+import pytest
+
+from storage.buckets import restore as restore_module
+from storage.buckets.keep_deleted import keep_deleted
+from tests.storage.buckets.test_restore import contents, now_ms, restore, write
+from tests.storage.s3.encryption import test_s3_encryption_doors as doors
+
+swift = doors.swift
+
+
+@pytest.fixture(params=["dynamic", "static"])
+async def time_ms(request, bucket, swift, monkeypatch):
+    """A time at which the objects `big` and `huge` consisted of the segments `s1` and `s2`."""
+    monkeypatch.setattr(restore_module, "AT_ONCE", 1)
+    await keep_deleted(bucket, 7)
+    await write(bucket, s1="one", s2="two", z="last")
+    manifest = json.dumps([{"path": "/photos/s1"}, {"path": "/photos/s2"}]).encode()
+    for path in "/v1/AUTH_test/photos/big", "/v1/AUTH_test/photos/huge":
+        if request.param == "dynamic":
+            await swift.request("PUT", path, {"x-object-manifest": "photos/s"}, b"")
+        else:
+            await swift.request("PUT", path, {}, manifest, query="multipart-manifest=put")
+    return await now_ms(bucket)
+
+
+@pytest.mark.parametrize("segments", [{"s1": None, "s2": None}, {"s2": None}, {"s1": "wrong"}])
+async def test_segments_are_restored_first(bucket, client, time_ms, segments, autojump_clock):
+    expected = await contents(client)
+    assert expected["big"] == "onetwo"
+    await write(bucket, big=None, **segments)
+    assert await restore(bucket, time_ms) == dict.fromkeys(["big", *segments], "restore")
+    assert await contents(client) == expected
+    assert await restore(bucket, time_ms) == {}
+
+
+async def test_an_unreadable_version_does_not_stop_the_restore(bucket, time_ms, autojump_clock):
+    await write(bucket, big=None, huge=None, z=None)
+    async for segment in bucket.versions("s"):
+        await bucket.request("DELETE", segment.key, {"versionId": segment.version_id})
+    assert await restore(bucket, time_ms) == {"big": "skip", "huge": "skip", "z": "restore"}
+
+
+async def test_only_a_limited_number_wait(bucket, time_ms, monkeypatch, autojump_clock):
+    monkeypatch.setattr(restore_module, "BATCH_SIZE", 1)
+    monkeypatch.setattr(restore_module, "DEFERRED_MAX", 2)
+    await write(bucket, big=None, huge=None, z=None)
+    assert list(await restore(bucket, time_ms)) == ["big", "huge", "z"]
