@@ -5,13 +5,17 @@ from __future__ import annotations
 import json
 from typing import Any, Final
 
+from atoll.aws.s3_client import RemoteS3Error
 from atoll.errors import OperatorError
 from storage.buckets.bucket import Bucket, root_of
+from storage.s3.access.acl import ALL_USERS
 from storage.s3.policy import ARN_PREFIX, decode_json
 from storage.s3.policy.anonymous import ACTIONS, anonymous_statements, policy_document
 
 PRIVATE: Final = "private"
 CUSTOM: Final = "custom"
+_BLOCK: Final = "PublicAccessBlockConfiguration"
+_ACL_PERMISSIONS: Final = {"download": {"READ"}, "upload": {"WRITE"}, "public": {"READ", "WRITE"}}
 _Statement = dict[str, Any]
 
 
@@ -21,7 +25,7 @@ async def read_access(bucket: Bucket, prefix: str = "") -> str:
     for access in ACTIONS:
         expected = _grants(anonymous_statements(bucket.name, access, prefix))
         if _grants(public) == expected or (prefix and _covered(public, bucket, prefix) == expected):
-            return access
+            return CUSTOM if await _acl_exceeds(bucket, access) else access
     return CUSTOM if public or await _is_reported_public(bucket) else PRIVATE
 
 
@@ -31,7 +35,7 @@ async def set_access(bucket: Bucket, access: str, prefix: str = "") -> None:
     `PRIVATE` without a prefix removes every statement that allows everybody something.
 
     Raises:
-        OperatorError: the bucket's ACL keeps it public, or a wider statement does so for a prefix.
+        OperatorError: the bucket's ACL allows more, or a wider statement keeps a prefix public.
     """
     policy = await _policy(bucket)
     removes_all = access == PRIVATE and not prefix
@@ -50,7 +54,7 @@ async def set_access(bucket: Bucket, access: str, prefix: str = "") -> None:
         await bucket.request("PUT", query={"policy": ""}, body=document)
     else:
         await bucket.request("DELETE", query={"policy": ""})
-    if removes_all and await _is_reported_public(bucket):
+    if await (_is_reported_public(bucket) if removes_all else _acl_exceeds(bucket, access)):
         raise OperatorError(
             f"{bucket.name} is still public through its ACL; "
             f"run: aws s3api put-bucket-acl --acl private --bucket {bucket.name}"
@@ -71,6 +75,26 @@ async def _is_reported_public(bucket: Bucket) -> bool:
     return status is not None and root_of(status, "PolicyStatus").value("IsPublic") == "true"
 
 
+async def _acl_exceeds(bucket: Bucket, access: str) -> bool:
+    """Return whether the bucket's ACL gives everybody more; False if the caller cannot tell."""
+    try:
+        acl = root_of(await bucket.request("GET", query={"acl": ""}), "AccessControlPolicy")
+        permissions = {
+            grant.value("Permission")
+            for grant in acl.find("AccessControlList") or ()
+            for grantee in grant.all("Grantee")
+            if grantee.value("URI") == ALL_USERS
+        }
+        if permissions <= _ACL_PERMISSIONS.get(access, set()):
+            return False
+        block = await bucket.subresource("publicAccessBlock")
+    except RemoteS3Error as error:
+        if error.status != 403:
+            raise
+        return False
+    return block is None or root_of(block, _BLOCK).value("IgnorePublicAcls") != "true"
+
+
 def _statements(policy: dict[str, Any]) -> list[_Statement]:
     return _as_list(policy.get("Statement", []))
 
@@ -87,6 +111,12 @@ def _is_public(statement: _Statement) -> bool:
 
 def _without(statement: _Statement, bucket: Bucket, prefix: str) -> _Statement | None:
     """Return what a public statement allows besides the access to a prefix, if anything."""
+    # MinIO's client merges the listings of several prefixes into one statement.
+    condition = statement.get("Condition", {})
+    listed = _as_list(condition.get("StringEquals", {}).get("s3:prefix", []))
+    if prefix and prefix in listed and (others := [one for one in listed if one != prefix]):
+        narrowed = {"StringEquals": condition["StringEquals"] | {"s3:prefix": others}}
+        return statement | {"Condition": condition | narrowed}
     resources = _as_list(statement.get("Resource", []))
     for own in anonymous_statements(bucket.name, "public", prefix):
         if statement.get("Condition") == own.get("Condition") and own["Resource"][0] in resources:

@@ -20,6 +20,7 @@ from storage.minio import encryption
 from storage.minio.app import MinioApp
 from storage.minio.client.aliases import Aliases
 from storage.minio.client.command import mc
+from storage.s3.policy.anonymous import anonymous_statements, policy_document
 from storage.s3.settings import S3Settings
 from tests.storage.s3.replication.replication_steps import serve
 from tests.storage.s3.s3_harness import Client, s3_api
@@ -223,6 +224,34 @@ async def test_mc_does_not_claim_a_protection_that_is_missing(s3, monkeypatch):
     await run("mc anonymous set download s/photos/pub/")
     await run("mc anonymous set none s/photos/other/")
     await run("mc anonymous set none s/photos/pub/secret/", fails="still public")
+
+
+async def test_an_acl_that_allows_more_is_reported(s3, tester):
+    await run("bucket create photos")
+    await tester.call("PutBucketAcl", Bucket="photos", ACL="public-read")
+    await run("bucket set photos --access upload", fails="through its ACL")
+    assert "download" in await run("bucket set photos --access download")
+    await tester.call("PutBucketAcl", Bucket="photos", ACL="public-read-write")
+    assert (await s3.anonymous.request("PUT", "/photos/k")).status == 200
+    assert (await settings())["access"] == "custom"
+    await run("bucket set photos --access download", fails="through its ACL")
+    block = {"IgnorePublicAcls": True}
+    await tester.call("PutPublicAccessBlock", Bucket="photos", PublicAccessBlockConfiguration=block)
+    assert (await settings())["access"] == "download"
+
+
+async def test_one_of_the_prefixes_that_minios_client_merged_is_closed(s3, tester, monkeypatch):
+    monkeypatch.setenv("MC_HOST_s", "http://TEST-TESTER:testing-secret@s3.localhost")
+    await run("mc mb s/photos")
+    listing, reading = anonymous_statements("photos", "download", "a/")
+    listing["Condition"]["StringEquals"]["s3:prefix"].append("b/")
+    reading["Resource"].append("arn:aws:s3:::photos/b/*")
+    policy = policy_document([listing, reading]).decode()
+    await tester.call("PutBucketPolicy", Bucket="photos", Policy=policy)
+    await run("mc anonymous set none s/photos/a/")
+    for prefix, status in ("a/", 403), ("b/", 200):
+        answer = await s3.anonymous.request("GET", "/photos", query=f"prefix={prefix}")
+        assert answer.status == status
 
 
 def test_aliases_that_are_set_at_the_same_time_are_all_saved(tmp_path, monkeypatch):
