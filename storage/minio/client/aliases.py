@@ -94,5 +94,7 @@ class Aliases:
             }
         except FileNotFoundError:
             return {"version": "10", "aliases": {}}
+        except json.JSONDecodeError as error:
+            raise OperatorError(f"{path} is not JSON: {error}") from error
         except (ValueError, TypeError, KeyError, AttributeError) as error:
             raise OperatorError(f"{path} is not a configuration of mc") from error

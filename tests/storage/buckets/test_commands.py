@@ -284,3 +284,9 @@ async def test_mc_refuses_what_it_does_not_do(s3):
     }.items():
         await run(line, fails=message)
     assert "more/" in await run("mc ls s")
+
+
+def test_a_syntax_error_in_the_configuration_is_located(tmp_path):
+    (tmp_path / "config.json").write_text('{\n// a comment\n"aliases": {}}')
+    with pytest.raises(OperatorError, match="line 2"):
+        Aliases(tmp_path, {}).find("s")
