@@ -41,7 +41,7 @@ from storage.node.running import Running
 from storage.placement.device_classes import detect_class, meta_with
 from storage.placement.node_file import rpc_address
 from storage.placement.out_marks import unmark
-from storage.placement.rings import ACCOUNTS, Rings
+from storage.placement.rings import ACCOUNTS, Rings, open_rings
 from storage.placement.rings_file import Stage
 from storage.placement.voters import Placement
 from storage.placement.weights import Weight, set_weights, size_weights
@@ -115,6 +115,11 @@ class Change:
         """
         file = self.plan.file
         await follow_change(self._running, file.epoch, tell, former=file.rings)
+        # A stalled command can miss a cancellation, and must not call a device safe to remove.
+        planned = open_rings(file, "the planned rings")
+        removed = planned.devices.keys() - planned.staying
+        if removed & self._node.follower.rings.staying:
+            raise OperatorError("the change was cancelled")
 
 
 async def follow_change(

@@ -37,7 +37,7 @@ def leave(data: Path, force: bool, timeout_s: float) -> None:
             if not force:
                 (await change.preview()).check_fit()
         await _stop_being_standby(running)
-        await _remove(running, None, force=True)  # the space was checked above
+        await _remove(running, None, force=force)
         click.echo("this node can be switched off, and its folder removed")
 
     empty_host(data)

@@ -80,7 +80,7 @@ async def estimate(
     if pace.node_bytes_per_s:  # disks and networks are often slower than the keepers' limit
         copying_s = max(copying_s, max(by_node.values(), default=0) / pace.node_bytes_per_s)
     spaces = spaces or {}
-    staying = {number for number, one in planned.intended.items() if not one.leaving}
+    staying = planned.staying
     fullness = predict_fullness(incoming, outgoing, spaces)
     return Preview(
         incoming.total(),

@@ -101,6 +101,7 @@ def plan_change(
     other: dict[str, bytes] = {}
     copies: list[int] = []
     builders = _edited(rings, edit)
+    file = _keep_members(file, rings, builders[ACCOUNTS].devices)
     hashes = {} if hasher is None else record_hashes(hasher, rings.policies)
     waiting = {name for name, one in builders.items() if awaits_devices(one.devices, one.replicas)}
     for name, builder in builders.items():
@@ -121,6 +122,21 @@ def plan_change(
     )
     power = {name: ring.power for name, ring in rings.by_name.items()}
     return Plan(file, tuple(arrivals), min(copies), power)
+
+
+def _keep_members(file: RingsFile, rings: Rings, devices: Iterable[Device | None]) -> RingsFile:
+    """List the first device of an existing member in the current rings too, as leaving.
+
+    Otherwise a cancellation would take the change for a join, and remove the node.
+    """
+    diskless = file.nodes.keys() - map(rpc_address, rings.devices.values())
+    for device in filter(None, devices):
+        if rpc_address(device) in diskless and not device.leaving:
+            builders = {name: Builder.load(data) for name, data in file.rings.items()}
+            for builder in builders.values():
+                builder.put_device(replace(device, weight=0.0, leaving=True))
+            file = replace(file, rings={name: one.dump() for name, one in builders.items()})
+    return file
 
 
 def _find_arrivals(name: str, before: Table, after: Table) -> list[Arrival]:

@@ -91,6 +91,11 @@ class Rings:
         return {one.id: one for one in self.target[ACCOUNTS].devices if one and not is_lost(one)}
 
     @property
+    def staying(self) -> set[int]:
+        """The devices that remain after the running change and its follow-ups."""
+        return {number for number, device in self.intended.items() if not device.leaving}
+
+    @property
     def out(self) -> set[int]:
         """The devices that automatic repair has marked out."""
         devices = self.devices | self.intended

@@ -117,6 +117,7 @@ class ReconstructionDuty:
             if report.short == hopeless and not report.misplaced:
                 self.swept = epoch
             is_whole = not report.short and not report.unsettled
+            is_whole &= epoch == self._node.epochs.current  # a fence spares duplicates
             if report.short:
                 log.warning("fragments are missing", **asdict(report))
             pause_s = interval_s if is_whole else min(2 * pause_s + RETRY_S_MIN, interval_s)

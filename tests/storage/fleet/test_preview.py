@@ -10,7 +10,7 @@ from storage.device.space import DeviceSpace
 from storage.duties.duty import Duty
 from storage.fleet import devices, progress_duty
 from storage.fleet.device_cli import carry_out
-from storage.fleet.devices import Change
+from storage.fleet.devices import Change, change_class
 from storage.fleet.preview import ask_reports
 from storage.fleet.progress import (
     STEPS_S,
@@ -22,7 +22,7 @@ from storage.fleet.progress import (
     reported_pace,
     reported_progress,
 )
-from storage.fleet.removal import plan_removal
+from storage.fleet.removal import cancel_change, plan_removal
 from storage.fleet.space import find_shortage, predict_fullness
 from storage.fleet.status import rings_lines
 from storage.node.change import NodeFacts, cancel, next_step
@@ -97,6 +97,37 @@ def test_a_drained_node_stays_a_member_but_one_whose_join_was_cancelled_does_not
     assert address(4) in drained.members
     joining = replace(begin(first_rings(4), lambda builder: add(builder, 4)).file, nodes=nodes)
     assert address(4) not in finish(cancel(joining)).members
+
+
+def test_a_member_without_devices_stays_one_if_its_new_device_is_cancelled():
+    nodes = {address(number): number for number in range(5)}
+    rings = open_rings(replace(first_rings(4).file, nodes=nodes), "test")
+    adding = begin(rings, lambda builder: add(builder, 4)).file
+    assert finish(adding).devices[4].weight
+    rings = finish(cancel(adding))
+    if rings.is_unfinished:
+        rings = finish(begin(rings, lambda _: None).file)
+    assert 4 not in rings.devices
+    assert address(4) in rings.members
+
+
+@pytest.mark.slow
+def test_a_stalled_command_notices_that_its_drain_was_cancelled(monkeypatch):
+    monkeypatch.setattr(machine, "DUTIES", ("replicator",))
+
+    async def drain(running):
+        follower, change = running.node.follower, await plan_removal(running, [1], print)
+        await change.begin()
+        await follower.changed.wait()
+        await cancel_change(running)
+        while follower.rings.file.stage is not Stage.REST:
+            await follower.changed.wait()
+        await change_class(running, 0, "ssd")[1].begin()
+        await follower.changed.wait()
+        with pytest.raises(OperatorError, match="cancelled"):
+            await change.follow(print)
+
+    play(Shape(1, 4, 3, 1), lambda scene: scene.worker.command(drain))
 
 
 def test_the_meter_follows_restarts_and_silent_nodes():

@@ -11,30 +11,37 @@ from storage.placement.rings_file import Stage
 from storage.reconstructor.duty import ReconstructionDuty
 from storage.settings import StorageSettings
 from tests.storage.proxy.erasure.erasure_env import coded, some_bytes
+from tests.storage.reconstructor.test_concurrent_repairs import pause_before
 from tests.storage.reconstructor.test_reconstructor import bring_back, places, pull
+from tests.storage.reconstructor.test_relocation import misplaced_write
+
+
+def emptying(memory, local, leaving):
+    """Return the duty of a node with these devices, in the last step of a change."""
+    file = SimpleNamespace(stage=Stage.EMPTYING, epoch=1)
+    rings = SimpleNamespace(file=file, devices=memory.devices, leaving=leaving)
+    node = SimpleNamespace(
+        store=memory.store,
+        placement=memory.placement,
+        epochs=Epochs(),
+        devices={number: memory.devices[number] for number in local},
+        replicas=memory.voters.replicas,
+        follower=SimpleNamespace(
+            rings=rings, step_epoch=1, shorten=lambda pause_s: min(pause_s, 5)
+        ),
+        peers=SimpleNamespace(known={}),
+    )
+    node.epochs.enter(1, 0)
+    clock = memory.world.clock
+    duty = Duty("reconstructor", clock, Budget(clock, 2**30))
+    return ReconstructionDuty(memory.world, node, StorageSettings(), Mock(), duty)
 
 
 async def test_a_leaving_device_returns_a_fragment_that_it_got_after_its_sweep(autojump_clock):
     async with coded(devices=7) as store, trio.open_nursery() as nursery:
         memory, own = store.memory, store.devices("o")
         (leaving,) = memory.devices.keys() - set(own)
-        file = SimpleNamespace(stage=Stage.EMPTYING, epoch=1)
-        rings = SimpleNamespace(file=file, devices=memory.devices, leaving={leaving})
-        node = SimpleNamespace(
-            store=memory.store,
-            placement=memory.placement,
-            epochs=Epochs(),
-            devices={leaving: memory.devices[leaving]},
-            replicas=memory.voters.replicas,
-            follower=SimpleNamespace(
-                rings=rings, step_epoch=1, shorten=lambda pause_s: min(pause_s, 5)
-            ),
-            peers=SimpleNamespace(known={}),
-        )
-        node.epochs.enter(1, 0)
-        clock = memory.world.clock
-        duty = Duty("reconstructor", clock, Budget(clock, 2**30))
-        reconstruction = ReconstructionDuty(memory.world, node, StorageSettings(), Mock(), duty)
+        reconstruction = emptying(memory, [leaving], {leaving})
         nursery.start_soon(reconstruction._sweep)  # a repair that uses a handoff notes no debt
         await trio.sleep(10)
         pull(store, own[5])
@@ -44,4 +51,17 @@ async def test_a_leaving_device_returns_a_fragment_that_it_got_after_its_sweep(a
         bring_back(store)
         await trio.sleep(60)
         assert places(store, record)[5] == [own[5]]
+        nursery.cancel_scope.cancel()
+
+
+async def test_a_duplicate_that_a_fence_spared_is_removed_soon(autojump_clock):
+    async with misplaced_write() as write, trio.open_nursery() as nursery:
+        reconstruction = emptying(write.store.memory, [write.leaving], set())
+        resume = pause_before(reconstruction.repairs, "_remove_duplicates")
+        nursery.start_soon(reconstruction._sweep)
+        await trio.sleep(5)
+        reconstruction._node.epochs.enter(2, 0)
+        resume.set()
+        await trio.sleep(10)
+        assert places(write.store, write.record)[5] == [write.own[5]]
         nursery.cancel_scope.cancel()
