@@ -120,7 +120,7 @@ OBJECTS_BY_REDUNDANCY = Metric(
     ("failures",),
 )
 RINGS_CHANGING = Metric(
-    "atoll_rings_changing", "gauge", "1 while a change of the rings is in progress."
+    "atoll_rings_changing", "gauge", "1 while a change of the rings is running or queued."
 )
 NODES = Metric("atoll_nodes", "gauge", "Nodes of the cluster, including this one.")
 CLOCK_OFF = Metric(

@@ -48,6 +48,7 @@ def device_group() -> None:
     """List, add, drain, replace and reweight devices of a running cluster.
 
     Data is copied before it is removed, so no object ever has fewer good copies than before.
+    A change is queued while another one runs.
     """
 
 
@@ -152,7 +153,8 @@ def drain(
 ) -> None:
     """Move all data off DEVICE, and report when it is safe to remove.
 
-    DEVICE may be dead, or belong to another node. This supersedes a running change of the rings.
+    DEVICE may be dead, or belong to another node. This supersedes a running change of the rings,
+    or is queued behind it.
     """
     from storage.fleet.proof import prove_whole
     from storage.fleet.removal import plan_removal
@@ -196,10 +198,8 @@ def replace(
 
     Mount the new disk at the folder of DEVICE, then run this on the node that DEVICE belongs to.
     """
-    from storage.fleet.devices import Change, Replacement
+    from storage.fleet.devices import Replacement, restore_weight
     from storage.fleet.proof import prove_whole
-    from storage.node.planning import edit_devices
-    from storage.placement.out_marks import take_back
 
     async def work(running: Running) -> None:
         replacement = Replacement(running, device, index_folder)
@@ -210,9 +210,8 @@ def replace(
         if accept_loss:
             await replacement.accept_loss()
         await replacement.carry_out(lambda line: _say(as_json, line))
-        if device in running.node.follower.rings.out:
-            change = Change(running, edit_devices({device: take_back}))
-            await change.begin()
+        if change := restore_weight(running, device):
+            await change.begin(force=True)
             await _follow(change, as_json)
         await prove_whole(running, lambda line: _say(as_json, line))
         click.echo(json.dumps({"device": device, "short": 0}) if as_json else "0 partitions short")
@@ -255,11 +254,17 @@ def weight(
 @device_group.command()
 @data_option
 def cancel(data: Path) -> None:
-    """Cancel the running change of the rings; all data stays where it was before."""
-    from storage.fleet.removal import cancel_change
+    """Cancel the last queued change of the rings, or else the running one.
 
-    _run(data, cancel_change, CANCEL_DEADLINE_S)
-    click.echo("the change is cancelled; what it had copied is removed in the background")
+    All data stays where it was before that change.
+    """
+    from storage.fleet.removal import cancel_change
+    from storage.node.running import run_on_cloud
+
+    if request := run_on_cloud(data, cancel_change, CANCEL_DEADLINE_S):
+        click.echo(f'the queued change "{request.title}" is cancelled; earlier changes continue')
+    else:
+        click.echo("the change is cancelled; what it had copied is removed in the background")
 
 
 @device_group.command("class")
@@ -337,7 +342,7 @@ async def carry_out(
     if not force:
         preview.check_fit()
     await trio.to_thread.run_sync(prepare)
-    await change.begin()
+    await change.begin(force=force)
     await _follow(change, as_json)
 
 
@@ -355,6 +360,8 @@ def _show(facts: dict[str, object], preview: Preview, as_json: bool) -> None:
         f"moves   {format_size(preview.moved_bytes)}, in about {format_duration(preview.seconds)}",
         f"copies  never fewer than {preview.copies_min}",
     ]
+    if preview.is_queued:
+        lines.append("starts  after the earlier changes; its space is checked then")
     if preview.shortage:
         lines.append(f"space   {preview.shortage}")
     rows = [

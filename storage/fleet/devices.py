@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 
 import trio
@@ -17,38 +18,43 @@ from storage.data_folder import StorageFolder
 from storage.device.folder import DeviceFolder
 from storage.device.index_home import delete_home
 from storage.device.space import DeviceSpace, floor_bytes, measure_new_folder
+from storage.fleet.change_watch import CANCELLED, LOOK_INTERVAL_S, follow_change
 from storage.fleet.index_location import check_option, former_home, parent_for
-from storage.fleet.preview import Preview, ask_reports, ask_spaces, estimate
-from storage.fleet.progress import Narrator, reported_progress
-from storage.model.features import LISTING_CLASSES, TIERS
+from storage.fleet.preview import Preview, ask_spaces, estimate
+from storage.model.features import CHANGE_QUEUE, LISTING_CLASSES, TIERS
 from storage.model.policies import Policies
-from storage.node.change import is_cancelled, next_step
+from storage.node.change_queue import (
+    apply_request,
+    check_capacity,
+    enqueue,
+    last_policies,
+    rings_after_queue,
+    with_requested_policies,
+)
 from storage.node.decisions import Decisions
+from storage.node.documents import ATTEMPTS_MAX
 from storage.node.node import Node
 from storage.node.planning import (
     NS_PER_HOUR,
     Plan,
-    edit_devices,
     known_device,
     next_number,
     plan_change,
     plan_replacement,
     with_follow_ups,
 )
-from storage.node.policy_changes import with_policies
-from storage.node.report import Ask, Report, ask_nodes, ask_supervisor, facts_of_all, roster_of
+from storage.node.report import Ask, Report, ask_nodes, ask_supervisor
 from storage.node.running import Running
+from storage.placement.change_request import ChangeRequest
 from storage.placement.device_classes import detect_class, meta_with
 from storage.placement.node_file import rpc_address
-from storage.placement.out_marks import unmark
+from storage.placement.out_marks import take_back
 from storage.placement.rings import ACCOUNTS, Rings, open_rings
-from storage.placement.rings_file import Stage
 from storage.placement.voters import Placement
-from storage.placement.weights import Weight, set_weights, size_weights
+from storage.placement.weights import Weight, auto_word, size_weights
 from storage.proxy.agreement.quorum import majority
 from storage.replicator.losses import record_loss
 
-LOOK_INTERVAL_S = 0.5
 REPLACE_INTERVAL_S = 1.0
 
 
@@ -87,25 +93,33 @@ class Change:
         self.plan: Plan = plan_change(
             rings, cluster_id, edit, now_hours, dead=dead, supersedes=supersedes, hasher=hasher
         )
+        self._proposed = self.plan.file
 
     async def preview(self) -> Preview:
         """Return what the change will do, without changing anything."""
-        running = self._running
-        plan = await running.world.threads.run(
-            with_follow_ups, self.plan, self._now_hours, self._dead
-        )
-        return await estimate(running, plan, await ask_spaces(running) | self.new_spaces)
+        return await self._estimate(await ask_spaces(self._running) | self.new_spaces)
 
-    async def begin(self) -> None:
-        """Start the change.
+    async def _estimate(self, spaces: Mapping[int, DeviceSpace]) -> Preview:
+        threads = self._running.world.threads
+        plan = await threads.run(with_follow_ups, self.plan, self._now_hours, self._dead)
+        return await estimate(self._running, plan, spaces)
+
+    async def begin(self, *, force: bool = False) -> None:
+        """Start the change, or queue it.
+
+        Args:
+            force: if it is queued, it starts even if the data does not fit then.
 
         Raises:
             OperatorError: somebody else changed the rings in the meantime, or a node is too old.
         """
         if Policies.load(self.plan.file.policies) != self._node.follower.rings.policies:
             await self._node.features.activate(TIERS)
-        if not await Decisions(self._node.store).decide(self.plan.file):
+        if not await self._propose(force=force):
             raise OperatorError("the rings were changed meanwhile; nothing was done")
+
+    async def _propose(self, *, force: bool) -> bool:
+        return await Decisions(self._node.store).decide(self.plan.file)
 
     async def follow(self, tell: Callable[[str], None]) -> None:
         """Wait until the change is complete, and report what it is waiting for.
@@ -113,43 +127,68 @@ class Change:
         Raises:
             OperatorError: it was cancelled.
         """
-        file = self.plan.file
-        await follow_change(self._running, file.epoch, tell, former=file.rings)
+        await follow_change(self._running, self._proposed, tell)
         # A stalled command can miss a cancellation, and must not call a device safe to remove.
-        planned = open_rings(file, "the planned rings")
-        removed = planned.devices.keys() - planned.staying
-        if removed & self._node.follower.rings.staying:
-            raise OperatorError("the change was cancelled")
+        if self._removed() & self._node.follower.rings.staying:
+            raise OperatorError(CANCELLED)
+
+    def _removed(self) -> set[int]:
+        planned = open_rings(self.plan.file, "the planned rings")
+        return planned.devices.keys() - planned.staying
 
 
-async def follow_change(
-    running: Running, epoch: int, tell: Callable[[str], None], former: Mapping[str, bytes]
-) -> None:
-    """Wait until the change that began with an epoch has ended, and report its progress.
+class QueueableChange(Change):
+    """A change that waits in the queue if others come first. Its plan is then only a prediction.
 
     Args:
-        former: the ring files before the change.
+        rings: those from which the request was derived.
 
     Raises:
-        OperatorError: it was cancelled.
+        RingInputError: the request is impossible, or it cannot be queued.
     """
-    node, clock = running.node, running.world.clock
-    narrator = Narrator()
-    while True:
-        rings = node.follower.rings
-        if rings.file.epoch >= epoch:
-            is_back = rings.target is rings.by_name and rings.file.rings == former
-            if is_back or is_cancelled(rings.file):
-                raise OperatorError("the change was cancelled")
-            if rings.file.stage is Stage.REST and not rings.is_unfinished:
-                return
-            reports = await ask_reports(running)
-            step = next_step(rings, node.placement, facts_of_all(reports))
-            waiting = " ".join(map(roster_of(reports).name, step.waiting.split()))
-            stage, progress = rings.file.stage.name.lower(), reported_progress(reports.values())
-            for line in narrator.lines(clock.monotonic_s(), stage, waiting, progress):
-                tell(line)
-        await trio.sleep(LOOK_INTERVAL_S)
+
+    def __init__(
+        self, running: Running, request: ChangeRequest, rings: Rings, dead: Collection[int] = ()
+    ) -> None:
+        self._request, self._seen = request, rings
+        now_hours = running.world.clock.wall_ns() / NS_PER_HOUR
+        if rings.file.is_busy:
+            if not running.node.features.is_active(CHANGE_QUEUE):
+                raise RingInputError(
+                    "the rings are changing already, and changes can be queued only after "
+                    "atoll upgrade finish; atoll status shows how far they are"
+                )
+            check_capacity(rings.file)
+            rings = rings_after_queue(rings.file, now_hours, running.node.store.hasher)
+        start = with_requested_policies(rings, request, now_hours)
+        super().__init__(running, partial(apply_request, request, rings), start, dead=dead)
+
+    async def preview(self) -> Preview:
+        """See `Change`. The space that earlier changes will leave is not known."""
+        if self._seen.file.is_busy:
+            return replace(await self._estimate({}), is_queued=True)
+        return await super().preview()
+
+    def _removed(self) -> set[int]:
+        return set(self._request.removed)
+
+    async def _propose(self, *, force: bool) -> bool:
+        node, request = self._node, replace(self._request, is_forced=force)
+        if not self._seen.file.is_busy and await super()._propose(force=force):
+            return True
+        decisions = Decisions(node.store)
+        for _ in range(ATTEMPTS_MAX if node.features.is_active(CHANGE_QUEUE) else 0):
+            rings = node.follower.rings
+            with node.epochs.request():
+                if newest := await decisions.newest(rings.file.epoch):
+                    rings = open_rings(newest, "the newest rings")
+                if (file := enqueue(rings, request, self._seen)) is None:
+                    break
+                if await decisions.decide(file):
+                    self._proposed = file
+                    return True
+            await trio.sleep(LOOK_INTERVAL_S)
+        return False
 
 
 async def change_policies(running: Running, edit: Callable[[Policies], Policies]) -> Change:
@@ -162,12 +201,16 @@ async def change_policies(running: Running, edit: Callable[[Policies], Policies]
     """
     node, world = running.node, running.world
     rings = node.follower.rings
-    policies = edit(rings.policies)
+    policies = edit(last_policies(rings))
     await node.features.check(TIERS)
     if policies.listing_class is not None:
         await node.features.activate(LISTING_CLASSES)
-    lineage, now_hours = world.random.randbytes(16).hex(), world.clock.wall_ns() / NS_PER_HOUR
-    return Change(running, lambda _: None, with_policies(rings, policies, lineage, now_hours))
+    request = ChangeRequest(
+        title="change the storage policies",
+        policies=policies.dump(),
+        lineage=world.random.randbytes(16).hex(),
+    )
+    return QueueableChange(running, request, rings)
 
 
 def change_class(running: Running, number: int, device_class: str | None) -> tuple[str, Change]:
@@ -177,14 +220,16 @@ def change_class(running: Running, number: int, device_class: str | None) -> tup
         RingInputError: there is no such device, or a policy would have too few devices.
         OperatorError: the class cannot be detected.
     """
-    known_device(running.node.follower.rings, number)
-    device = running.node.follower.rings.devices[number]
+    rings = running.node.follower.rings
+    known_device(rings, number)
+    device = rings.devices[number]
     if device_class is None and running.node.identity.owns(device):
         device_class = detect_class(StorageFolder(running.data).device(number))
     if not device_class:
         raise OperatorError(f"this node cannot detect the class of device {number}; name the class")
-    meta = meta_with(device_class, device.meta)
-    return device_class, Change(running, lambda builder: builder.set_meta(number, meta))
+    title = f"set the class of device {number} to {device_class}"
+    request = ChangeRequest(title=title, classes={number: device_class})
+    return device_class, QueueableChange(running, request, rings)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -217,11 +262,9 @@ def add_device(
     Raises:
         RingInputError: the device cannot be added.
     """
-    node = running.node
-    number = next_number(node.follower.rings)
-    sibling = next(
-        (one for one in node.follower.rings.devices.values() if node.identity.owns(one)), None
-    )
+    node, rings = running.node, running.node.follower.rings
+    number = next_number(rings)
+    sibling = next((one for one in rings.devices.values() if node.identity.owns(one)), None)
     if sibling is None:
         sibling = _first_device(node, number, place.listen)
     if place.device_class is None:
@@ -232,14 +275,15 @@ def add_device(
     reserve_bytes = running.config[DeviceSettings].reserve_size_bytes
     space = space._replace(floor_bytes=floor_bytes(space.total_bytes, reserve_bytes))
     if spaces is not None:
-        devices = node.follower.rings.by_name[ACCOUNTS].devices
+        devices = rings.target[ACCOUNTS].devices
         weights = size_weights(devices, {**spaces, number: space}, [number])
-
-    def edit(builder: Builder) -> None:
-        add_like(builder, sibling, number, place)
-        set_weights(builder, weights)
-
-    change = Change(running, edit)
+    request = ChangeRequest(
+        title=f"add device {number}",
+        added=device_like(sibling, number, place),
+        weights={number: weights.pop(number)} if weights else {},
+        scaled=weights,
+    )
+    change = QueueableChange(running, request, rings)
     change.new_spaces[number] = space
     return number, change
 
@@ -256,15 +300,24 @@ async def change_weight(running: Running, number: int, value: float | None) -> t
     if value is not None:
         weights = {number: Weight(value)}
     elif number in (spaces := await ask_spaces(running)):
-        weights = size_weights(rings.by_name[ACCOUNTS].devices, spaces, [number])
+        weights = size_weights(rings.target[ACCOUNTS].devices, spaces, [number])
     else:
         raise OperatorError(f"device {number} does not report its size; give a weight")
+    weight = weights.pop(number)
+    title = f"set the weight of device {number} to {weight.value:g}"
+    request = ChangeRequest(title=title, weights={number: weight}, scaled=weights)
+    return weight.value, QueueableChange(running, request, rings)
 
-    def edit(builder: Builder) -> None:
-        edit_devices({number: unmark})(builder)
-        set_weights(builder, weights)
 
-    return weights[number].value, Change(running, edit)
+def restore_weight(running: Running, number: int) -> Change | None:
+    """Plan that a device gets its former weight; None unless it is marked out, and stays."""
+    rings = running.node.follower.rings
+    if number not in rings.out & rings.staying:
+        return None
+    device = take_back(rings.intended[number])
+    weights = {number: Weight(device.weight, auto_word(device))}
+    request = ChangeRequest(title=f"use device {number} again", weights=weights)
+    return QueueableChange(running, request, rings)
 
 
 def _first_device(node: Node, number: int, listen: str) -> Device:
@@ -285,9 +338,10 @@ def _first_device(node: Node, number: int, listen: str) -> Device:
     )
 
 
-def add_like(builder: Builder, sibling: Device, number: int, place: Place) -> None:
-    """Add a device to a ring, on the same node as an existing one."""
-    builder.add_device(
+def device_like(sibling: Device, number: int, place: Place) -> Device:
+    """Return a new device on the same node as an existing one."""
+    return Device(
+        id=number,
         region=sibling.region if place.region is None else place.region,
         zone=sibling.zone if place.zone is None else place.zone,
         node=sibling.node,
@@ -297,7 +351,6 @@ def add_like(builder: Builder, sibling: Device, number: int, place: Place) -> No
         meta=meta_with(place.device_class or ""),
         replication_node=sibling.replication_node,
         replication_port=sibling.replication_port,
-        device_id=number,
     )
 
 

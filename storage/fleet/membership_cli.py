@@ -176,7 +176,7 @@ async def _remove(running: Running, name: str | None, *, force: bool) -> None:
         change = await plan_removal(running, numbers, click.echo)
         if not force:
             (await change.preview()).check_fit()
-        await change.begin()
+        await change.begin(force=force)
         with progress("Moving data"):
             await change.follow(click.echo)
     await forget_node(running, address)

@@ -24,10 +24,17 @@ SIZES_TRIES = 2
 
 async def incoming_bytes(node: Node, plan: Plan) -> Counter[int]:
     """Return how many bytes of payload each device receives; raises as `measure_arrivals`."""
-    incoming: Counter[int] = Counter()
+    incoming, _ = await moving_bytes(node, plan)
+    return incoming
+
+
+async def moving_bytes(node: Node, plan: Plan) -> tuple[Counter[int], Counter[int]]:
+    """Return how many bytes each device receives and gives up; raises as `measure_arrivals`."""
+    incoming, outgoing = Counter[int](), Counter[int]()
     for arrival, size_bytes in (await measure_arrivals(node, plan)).items():
         incoming[arrival.device] += size_bytes
-    return incoming
+        outgoing[arrival.source] += size_bytes
+    return incoming, outgoing
 
 
 async def measure_arrivals(node: Node, plan: Plan, device: int | None = None) -> dict[Arrival, int]:

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError
 from storage.device.space import DeviceSpace
-from storage.fleet.move_sizes import measure_arrivals
+from storage.fleet.move_sizes import moving_bytes
 from storage.fleet.progress import reported_pace
 from storage.fleet.space import Fullness, find_shortage, predict_fullness
 from storage.node.planning import Plan
@@ -30,6 +30,7 @@ class Preview:
         copies_min: the lowest number of good copies of anything at any moment.
         devices: how full the devices will be that remain, and that report their space.
         shortage: which device lacks the space for its share; empty if the data fits.
+        is_queued: whether it waits for other changes. Its space is then checked when it starts.
     """
 
     moved_bytes: int
@@ -37,6 +38,7 @@ class Preview:
     copies_min: int
     devices: tuple[Fullness, ...] = ()
     shortage: str = ""
+    is_queued: bool = False
 
     def check_fit(self) -> None:
         """Raise OperatorError if the data does not fit."""
@@ -65,12 +67,11 @@ async def estimate(
     """
     rings = running.node.follower.rings
     planned = await running.world.threads.run(open_rings, plan.file, "the planned rings")
-    incoming, outgoing, by_node = Counter[int](), Counter[int](), Counter[str]()
+    incoming, outgoing = await moving_bytes(running.node, plan)
     owners = {number: rpc_address(one) for number, one in planned.devices.items()}
-    for arrival, size_bytes in (await measure_arrivals(running.node, plan)).items():
-        incoming[arrival.device] += size_bytes
-        outgoing[arrival.source] += size_bytes
-        by_node[owners[arrival.device]] += size_bytes
+    by_node = Counter[str]()
+    for number, size_bytes in incoming.items():
+        by_node[owners[number]] += size_bytes
     settings, device_counts = running.config[StorageSettings], Counter(owners.values())
     copying_s = max(
         (size / settings.keeper_bytes_per_s(device_counts[at]) for at, size in by_node.items()),

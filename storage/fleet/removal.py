@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 from dataclasses import replace
 from functools import partial
 
@@ -10,18 +10,19 @@ import trio
 
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError
-from storage.fleet.devices import LOOK_INTERVAL_S, Change
+from storage.fleet.change_watch import LOOK_INTERVAL_S, Tell
+from storage.fleet.devices import Change, QueueableChange
 from storage.fleet.progress import step_text
+from storage.model.features import CHANGE_QUEUE
 from storage.node.change import cancel, find_late, step_back
 from storage.node.decisions import Decisions
 from storage.node.planning import keep_numbers, remove_devices
 from storage.node.report import ask_nodes, ask_supervisor, devices_up, facts_of_all
 from storage.node.roster import change_roster
 from storage.node.running import Running
+from storage.placement.change_request import ChangeRequest
 from storage.placement.node_file import rpc_address
 from storage.placement.rings_file import RingsFile, Stage
-
-Tell = Callable[[str], None]
 
 
 async def plan_removal(
@@ -29,7 +30,9 @@ async def plan_removal(
 ) -> Change:
     """Plan the removal of devices; it supersedes a running change, and keeps that one's goal.
 
-    Waits while the running change is at a step that cannot be superseded.
+    If that change has gone too far, or others are queued, the removal is queued. The removal of
+    dead devices never is, because the other changes may be waiting for them. It waits here for a
+    step that it can supersede, as all removals do until the upgrade is finished.
 
     Args:
         tell: called with what it is waiting for.
@@ -45,6 +48,11 @@ async def plan_removal(
         reports = await ask_nodes(node.identity, rings, node.peers, ask)
         dead = rings.devices.keys() - devices_up(reports.values())
         stage, waiting = rings.file.stage, ""
+        may_queue = node.features.is_active(CHANGE_QUEUE) and dead.isdisjoint(numbers)
+        if may_queue and (rings.file.queue or stage is not Stage.FILLING):
+            title = f"drain {', '.join(f'device {number}' for number in numbers)}"
+            request = ChangeRequest(title=title, removed=tuple(numbers))
+            return await running.world.threads.run(QueueableChange, running, request, rings, dead)
         # Two changes of live devices must not move fragments at the same time.
         if stage is Stage.FILLING or (stage is Stage.EMPTYING and dead.issuperset(numbers)):
             waiting = find_late(rings, node.placement, facts_of_all(reports))
@@ -84,24 +92,29 @@ async def forget_node(running: Running, address: str) -> None:
         await change_roster(node.store, lambda roster: roster.without(address))
 
 
-async def cancel_change(running: Running) -> None:
-    """Abandon the running change of the rings. What was copied is removed in the background.
+async def cancel_change(running: Running) -> ChangeRequest | None:
+    """Cancel the last queued change and return it; without one, abandon the running change.
+
+    In this order, no change remains that counts on a cancelled one. What the running change has
+    copied is removed in the background.
 
     Raises:
         OperatorError: there is none, or it has gone too far.
     """
     while True:
         file = running.node.follower.rings.file
-        if file.stage is Stage.REST:
+        if file.queue:
+            if await _decide(running, replace(file, epoch=file.epoch + 1, queue=file.queue[:-1])):
+                return file.queue[-1]
+        elif file.stage is Stage.REST:
             raise OperatorError("the rings are not changing")
-        cancelled = cancel(file)
-        if cancelled is None:
+        elif (cancelled := cancel(file)) is None:
             raise OperatorError(
                 "the change cannot be cancelled any more, because the new copies are in use; "
-                "change the devices back when it has ended"
+                "change the devices back instead"
             )
-        if await _decide(running, keep_numbers(cancelled)):
-            return
+        elif await _decide(running, keep_numbers(cancelled)):
+            return None
         await trio.sleep(LOOK_INTERVAL_S)
 
 

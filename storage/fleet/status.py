@@ -103,6 +103,9 @@ def _rings(rings: Rings, reports: Mapping[str, Report | None], roster: Roster) -
         for one in report["roles"]
         if "rings_wait" in one["status"]
     ]
+    if rings.file.queue and rings.file.stage is Stage.REST:
+        keepers = map(keeper_status, reports.values())
+        waits = [one["queue_obstacle"] for one in keepers if "queue_obstacle" in one]
     measured = progress.reported_progress(reports.values())
     return {
         "epoch": rings.file.epoch,
@@ -117,6 +120,7 @@ def _rings(rings: Rings, reports: Mapping[str, Report | None], roster: Roster) -
         ],
         "waiting": " ".join(map(roster.name, waits[0].split())) if waits else "",
         "progress": None if rings.file.stage is Stage.REST else measured,
+        "queue": [request.title for request in rings.file.queue],
         "files": {
             name: {"version": ring.version, "lineage": ring.lineage, "checksum": ring.checksum}
             for name, ring in rings.by_name.items()
@@ -212,12 +216,15 @@ def _device(rings: Rings, number: int, report: Report | None) -> dict[str, Any]:
 
 
 def rings_lines(rings: Mapping[str, Any]) -> list[str]:
-    """Format the epoch of the rings, what a running change waits for, and its progress."""
+    """Format the rings' epoch, what a running change waits for, its progress, and the queue."""
     lines = [f"rings of epoch {rings['epoch']}"]
     if rings["stage"] != "rest":
         lines[0] += f", {progress.step_text(rings['stage'], rings['waiting'])}"
     if rings.get("progress") and rings["progress"]["total_bytes"]:
         lines.append(f"  {progress.progress_text(rings['progress'])}")
+    if rings.get("queue") and rings["stage"] == "rest":
+        lines[0] += f", {rings['waiting'] or 'starting the next change'}"
+    lines += [f"  queued: {title}" for title in rings.get("queue", ())]
     return lines
 
 

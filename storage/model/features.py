@@ -98,6 +98,8 @@ BACKUP_FENCING = ReleaseFeature(
     "backup-fencing", "0.5.0", Scope.CLUSTER, "fenced removals of volume backups"
 )
 """The node obeys `storage.volume.backup_fence`, and takes an empty list for a reservation."""
+CHANGE_QUEUE = ReleaseFeature("change-queue", "0.5.0", Scope.CLUSTER, "queued ring changes")
+"""The node reads version 2 of `storage.placement.rings_file`, and starts queued changes."""
 LARGE_POLICIES = ReleaseFeature(
     "large-policies", "0.5.0", Scope.CLUSTER, "managed policies of more than 20 KiB"
 )

@@ -113,6 +113,7 @@ class RingFollower:
 def is_fence(before: RingsFile, after: RingsFile) -> bool:
     """Return whether rings only issue the previous ones again; see `storage.fleet.fence`.
 
+    An edit of the queue counts as well, because it changes no voter either.
     No epoch may lie between them, because a change can step back and reach the same stage again.
     """
-    return after == replace(before, epoch=before.epoch + 1, floor=after.floor)
+    return after == replace(before, epoch=before.epoch + 1, floor=after.floor, queue=after.queue)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
@@ -166,17 +166,25 @@ def rings_after(file: RingsFile) -> Rings:
     return open_rings(ended, "the planned rings")
 
 
-def with_follow_ups(plan: Plan, now_hours: float, dead: Collection[int] = ()) -> Plan:
-    """Return a plan that also has the arrivals of the changes that follow it by themselves.
+def follow_ups(file: RingsFile, now_hours: float, dead: Collection[int] = ()) -> Iterator[Plan]:
+    """Yield the changes that follow the one in a file by themselves.
 
     One change moves one copy of a partition, so it can take several to empty devices.
     """
-    last = plan
-    while plan.rounds < ROUNDS_MAX and (rings := rings_after(last.file)).is_unfinished:
-        last = plan_change(rings, plan.file.cluster_id, lambda _: None, now_hours, dead=dead)
-        if not last.arrivals:
-            break
-        plan = replace(plan, arrivals=plan.arrivals + last.arrivals, rounds=plan.rounds + 1)
+    for _ in range(ROUNDS_MAX - 1):
+        if not (rings := rings_after(file)).is_unfinished:
+            return
+        plan = plan_change(rings, file.cluster_id, lambda _: None, now_hours, dead=dead)
+        if not plan.arrivals:
+            return
+        yield plan
+        file = plan.file
+
+
+def with_follow_ups(plan: Plan, now_hours: float, dead: Collection[int] = ()) -> Plan:
+    """Return a plan that also has the arrivals of its `follow_ups`."""
+    for later in follow_ups(plan.file, now_hours, dead):
+        plan = replace(plan, arrivals=plan.arrivals + later.arrivals, rounds=plan.rounds + 1)
     return plan
 
 
@@ -339,9 +347,10 @@ def _want_copies(builder: Builder, name: str, policies: Policies) -> None:
 
 
 def next_number(rings: Rings) -> int:
-    """Return a number for a new device: one that no ring has ever used."""
+    """Return a number for a new device: one that no ring has ever used, and none that is queued."""
     every = (*rings.by_name.values(), *rings.other.values())
-    return max(Builder.load(ring.data).next_device_id for ring in every)
+    queued = [request.added.id + 1 for request in rings.file.queue if request.added]
+    return max(queued + [Builder.load(ring.data).next_device_id for ring in every])
 
 
 def keep_numbers(cancelled: RingsFile) -> RingsFile:

@@ -18,9 +18,11 @@ from blake3 import blake3
 
 from atoll.errors import RefusedError
 from atoll.world import Disk, FileTooLargeError, read_file
+from storage.placement.change_request import ChangeRequest
 
 FILE_NAME = "cluster.rings"
-FORMAT_VERSION = 1
+FORMAT_VERSION = 2
+"""Version 2 adds the queue. Version 1 is written as long as the queue is unused."""
 FILE_SIZE_BYTES_MAX = 1 << 30
 _MAGIC = b"ATOLRNGS"
 _HEADER = struct.Struct("<8sHQ")
@@ -54,6 +56,8 @@ class RingsFile:
         other: during a change, the ring files that the cluster is moving to, or comes from.
         policies: the file of storage policies.
         nodes: each node's number, by the address at which other nodes reach it.
+        queue: the changes that start after the running one, in this order.
+        dequeued: the epoch that identifies the last queued change that has started.
     """
 
     cluster_id: str = ""
@@ -66,6 +70,13 @@ class RingsFile:
     other: Mapping[str, bytes] = field(default_factory=dict)
     policies: bytes = b""
     nodes: Mapping[str, int] = field(default_factory=dict)
+    queue: tuple[ChangeRequest, ...] = ()
+    dequeued: int = 0
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether a change is running or queued."""
+        return self.stage is not Stage.REST or bool(self.queue)
 
     def dump(self) -> bytes:
         """Return the bytes of the file."""
@@ -80,8 +91,11 @@ class RingsFile:
             "policies": self.policies,
             "nodes": dict(self.nodes),
         }
+        version = FORMAT_VERSION if self.queue or self.dequeued else 1
+        if version > 1:
+            body |= {"queue": [one.dump() for one in self.queue], "dequeued": self.dequeued}
         packed: bytes = msgpack.packb(body)
-        content = _HEADER.pack(_MAGIC, FORMAT_VERSION, self.epoch) + packed
+        content = _HEADER.pack(_MAGIC, version, self.epoch) + packed
         return content + blake3(content).digest()
 
     @classmethod
@@ -97,6 +111,7 @@ class RingsFile:
             raise RefusedError("damaged or cut short: its checksum differs")
         try:
             body = msgpack.unpackb(content[_HEADER.size :])
+            body["queue"] = tuple(map(ChangeRequest.load, body.get("queue", ())))
             return cls(epoch=epoch, **{**body, "stage": Stage(body["stage"])})
         except (ValueError, TypeError, KeyError) as error:
             raise RefusedError(f"damaged: {error}") from error
@@ -106,7 +121,7 @@ def _epoch(data: bytes) -> int:
     if len(data) < _HEADER.size or not data.startswith(_MAGIC):
         raise RefusedError("not a file of rings, or cut short")
     _, version, epoch = _HEADER.unpack_from(data)
-    if version != FORMAT_VERSION:
+    if not 1 <= version <= FORMAT_VERSION:
         raise RefusedError(f"format version {version}, this program knows {FORMAT_VERSION}")
     return int(epoch)
 

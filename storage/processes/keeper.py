@@ -35,6 +35,7 @@ from storage.fleet.fence import Fence
 from storage.fleet.healer import Healer
 from storage.fleet.mover import Mover
 from storage.fleet.progress_duty import ProgressDuty
+from storage.fleet.queue_duty import QueueDuty
 from storage.fleet.registrar import Registrar
 from storage.fleet.reweighting import Reweighting
 from storage.importer import runner
@@ -193,6 +194,7 @@ class Keeper:
         self._reconstruction: ReconstructionDuty | None = None
         self._ask = ask_supervisor(context.world, DataFolder(context.data))
         self._mover = Mover(context.world, node, StorageFolder(context.data).rings, self._ask)
+        self._queue = QueueDuty(context.world, node, self._ask)
         self._progress = ProgressDuty(context.world, node, self._ask)
         self.reweighting = Reweighting(
             context.world, node, self._ask, self._settings.reweight_interval_s
@@ -239,6 +241,8 @@ class Keeper:
             rings["reconstructed_bytes"] = self._reconstruction.repairs.made_bytes
         if self._mover.waiting:
             rings["rings_wait"] = self._mover.waiting
+        if self._queue.obstacle:
+            rings["queue_obstacle"] = self._queue.obstacle
         if self.reweighting.obstacle:
             rings["weights_obstacle"] = self.reweighting.obstacle
         if problems := self.offsite.report(self._metrics):
@@ -298,6 +302,7 @@ class Keeper:
         yield "audit-ages", self.audit_ages.run
         yield "quotas", self._node.store.quotas.run
         yield "rings", self._mover.run
+        yield "ring-queue", self._queue.run
         yield "certificate", partial(keep_renewed, self._config, self._data, self._world)
         yield "backup", self.offsite.run
         yield "commit-counts", self.remember

@@ -13,14 +13,13 @@ from storage.fleet.healing import Guard
 from storage.ledger.copy_count import Stock
 from storage.node.node import Node
 from storage.node.roster import Roster
-from storage.placement.rings_file import Stage
 
 
 def report_node(metrics: Metrics, node: Node) -> None:
     """Set the gauges of the rings and of the other nodes."""
     peers = node.peers.known
     metrics.gauge(table.RINGS_EPOCH)[()] = node.epochs.current
-    metrics.gauge(table.RINGS_CHANGING)[()] = int(node.follower.rings.file.stage is not Stage.REST)
+    metrics.gauge(table.RINGS_CHANGING)[()] = int(node.follower.rings.file.is_busy)
     metrics.gauge(table.NODES)[()] = len(peers.keys() | {node.identity.address})
     metrics.gauge(table.NODES_SILENT)[()] = sum(not one.peer.is_up for one in peers.values())
     metrics.gauge(table.CLOCK_OFF)[()] = int(bool(node.clock.drift_ms))

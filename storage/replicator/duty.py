@@ -149,9 +149,9 @@ class ReplicationDuty:
         replicator, epoch = self._replicators[number], self._node.epochs.current
         rings, step = self._node.follower.rings, self._node.follower.step_epoch
         stage = rings.file.stage
+        if stage is Stage.FILLING and number in self._node.placement.joining:
+            await self._drop_former_listings(number, device, epoch, step)
         if self._steps.get(number) != step:
-            if stage is Stage.FILLING and number in self._node.placement.joining:
-                await self._drop_former_listings(number, device, epoch)
             replicator.expect_all()
             self._steps[number] = step
         if (pulled := await self._pull(number)) is None:
@@ -175,11 +175,14 @@ class ReplicationDuty:
             await self._world.threads.run(device.folder.set_filled)
             log.info("device filled", device=number)
 
-    async def _drop_former_listings(self, number: int, device: LocalDevice, epoch: int) -> None:
-        """Drop them once in an epoch, so that a restart keeps what has been copied since."""
+    async def _drop_former_listings(
+        self, number: int, device: LocalDevice, epoch: int, step: int
+    ) -> None:
+        """Drop them once in a step, and record that, so that a restart keeps the new copies."""
         threads = self._world.threads
         if not await threads.run(device.folder.is_cleared, epoch):
-            await self._forgetting[number].drop_awaited()
+            if self._steps.get(number) != step:
+                await self._forgetting[number].drop_awaited()
             await threads.run(device.folder.set_cleared, epoch)
 
     async def _pull(self, number: int) -> ReplicationReport | None:

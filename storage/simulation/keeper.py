@@ -21,7 +21,7 @@ NOT_SIMULATED = {
 """The jobs that do not run, each with the reason."""
 OPTIONAL_JOBS = ("audit-ages", "importer", "inventory", "ledger", "messenger", "mover", "roster")
 """To save CPU time, these run only if an activity needs them, and in some other seeds."""
-BASIC_JOBS = ("rings", "commit-counts", "features")
+BASIC_JOBS = ("rings", "ring-queue", "commit-counts", "features")
 """These also run in the tests of single duties."""
 
 

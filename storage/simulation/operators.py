@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 
 import trio
 
 from atoll.errors import OperatorError
 from atoll.world import DiskError, Random
 from ring import RingInputError
-from storage.fleet.devices import Change, Place, add_device, prepare_device
+from storage.fleet.devices import Place, add_device, change_weight, prepare_device
 from storage.fleet.mover import PATIENCE_S
 from storage.fleet.proof import prove_whole
 from storage.fleet.removal import cancel_change, plan_removal
@@ -32,6 +32,8 @@ MOVE_S_MAX = 300
 CHANGE_S_MAX = 60
 """The longest time that one of these changes may take; its copying takes nearly no time here."""
 PROOF_S_MAX = 60
+QUEUE_RATE = 0.02
+QUEUED_MAX = 2
 _FAILURES = (
     DiskError,
     OperatorError,
@@ -41,7 +43,7 @@ _FAILURES = (
     OperationCutError,
     trio.TooSlowError,
 )
-_Command = Callable[[Running], Awaitable[None]]
+_Command = Callable[[Running], Awaitable[object]]
 
 
 class Operators:
@@ -68,12 +70,21 @@ class Operators:
             await trio.sleep(self._random.random() * PAUSE_S_MAX)
             self._plan()
             if self._cluster.faults.happens("an operator changes the devices", 0.7):
-                await self._insist(*self._draw())
+                what, command = self._draw()
+                if self._is_welcome(what):
+                    await self._insist(what, command)
+
+    def _is_welcome(self, what: str) -> bool:
+        """Keep the queue short, because each change in it lengthens the run."""
+        file = self._cluster.newest.file
+        if not file.is_busy or (what.startswith("drain") and not file.queue):
+            return True
+        return len(file.queue) < QUEUED_MAX and self._random.random() < QUEUE_RATE
 
     async def _cancel(self) -> None:
         while True:
             await trio.sleep(self._random.random() * RARE_PAUSE_S_MAX)
-            is_moving = self._cluster.newest.file.stage is not Stage.REST
+            is_moving = self._cluster.newest.file.is_busy
             if is_moving and self._cluster.faults.happens("an operator cancels a change", 0.7):
                 await self._try("cancel", cancel_change)
 
@@ -95,7 +106,7 @@ class Operators:
         return await self.wait() if failed else ""
 
     async def _insist(self, what: str, command: _Command) -> None:
-        """Repeat a command until it has begun its change, or was refused."""
+        """Repeat a command until it has begun or queued its change, or was refused."""
         while await self._try(what, command) not in ENDS:
             self._plan()
 
@@ -127,7 +138,7 @@ class Operators:
             weight = WEIGHTS[choice]
             return f"weight {weight} for {number}", _weigh(number, weight)
         if choice == len(WEIGHTS) or len(self._cluster.machine_of(number).devices) == 1:
-            return "another device", _add  # a node without devices would leave the cluster
+            return "another device", _add  # each simulated node keeps a device
         return f"drain {number}", _remove(number)
 
     async def wait(self) -> str:
@@ -154,9 +165,11 @@ class Operators:
                 stage = cluster.newest.file.stage.name
                 return f"a change of the rings takes too long: {stage}; {self._obstacles()}"
             self._plan()
+            if cluster.newest.file.queue and self._obstacles(["queue_obstacle"]):
+                await self._try("cancel", cancel_change)
             files = [rings.file for rings in self._cluster.rings()]
             down, returned = cluster.down, cluster.newest.out.intersection(cluster.devices)
-            is_still = len({file.epoch for file in files}) == 1 and files[0].stage is Stage.REST
+            is_still = len({file.epoch for file in files}) == 1 and not files[0].is_busy
             is_still &= not down and not returned
             if is_still and files[0].epoch == still:
                 return ""
@@ -168,10 +181,10 @@ class Operators:
             f"to be taken back: {sorted(returned)}; {self._obstacles()}"
         )
 
-    def _obstacles(self) -> list[object]:
+    def _obstacles(self, keys: Sequence[str] = ("rings_wait", "repair")) -> list[object]:
         """Return what the keepers say that they are waiting for."""
         statuses = [one for machine in self._cluster.alive for one in machine.statuses().values()]
-        return [one[key] for one in statuses for key in ("rings_wait", "repair") if key in one]
+        return [one[key] for one in statuses for key in keys if key in one]
 
     async def pull_out(self) -> str:
         """Remove the drained devices once that is safe; otherwise return why it is not."""
@@ -206,7 +219,11 @@ class _ChangeTimer:
 
 
 def _weigh(number: int, weight: float) -> _Command:
-    return lambda running: Change(running, lambda one: one.set_weight(number, weight)).begin()
+    async def weigh(running: Running) -> None:
+        _, change = await change_weight(running, number, weight)
+        await change.begin()
+
+    return weigh
 
 
 def _remove(number: int) -> _Command:

@@ -50,18 +50,23 @@ def move_bucket(name: str, policy: str, cluster: Cluster) -> None:
 
 
 def change_rings(index: int, arguments: tuple[str, ...], cluster: Cluster) -> None:
-    """Start a change with `atoll device`, which continues in the background."""
+    """Start or queue a change with `atoll device`, which continues in the background."""
+
+    def goal() -> object:
+        rings = cluster.rings()
+        return rings.intended, rings.file.queue, rings.file.dequeued
+
     # The timeout only detaches the command, but must outlast its planning, even on a busy machine.
-    before, timeouts_s = cluster.rings().intended, chain((3, 6, 12, 24), repeat(48))
+    before, timeouts_s = goal(), chain((3, 6, 12, 24), repeat(48))
 
     def start() -> None:
-        if cluster.rings().intended == before:
+        if goal() == before:
             command = "device", *arguments, "--timeout", str(next(timeouts_s))
             done = cluster.nodes[index].atoll(*command, patience_s=DEADLINE_S)
-            if cluster.rings().intended == before:
+            if goal() == before:
                 raise Unavailable(done.stderr)
 
-    retry(start)  # the command refuses if a policy move has just issued new rings
+    retry(start)
 
 
 def rotate_master_key(cluster: Cluster) -> None:

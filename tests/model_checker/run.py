@@ -11,7 +11,6 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 from storage.fleet.move_orders import open_orders
-from storage.placement.rings_file import Stage
 from tests.model_checker import devices, imports, reads, verification, writes
 from tests.model_checker.buckets import FEATURES, SEGMENTS, SLOW_FEATURES, Bucket
 from tests.model_checker.client import RETRY_S, retry
@@ -104,7 +103,7 @@ class Run:
         if cluster.epoch() != epoch:
             return False
         rings = cluster.rings()
-        if rings.file.stage is not Stage.REST or rings.is_unfinished:
+        if rings.file.is_busy or rings.is_unfinished:
             raise Unavailable(f"the ring change is at {rings.file.stage.name}")
         for name, policy in cluster.moves.items():
             if self._client.swift("HEAD", name).headers["x-storage-policy"] != policy:

@@ -6,8 +6,10 @@ from functools import partial
 
 import pytest
 
+from storage.placement.node_file import rpc_address
 from tests.model_checker.cluster import Cluster
 from tests.model_checker.faults import (
+    change_rings,
     kill_node,
     no_fault,
     rotate_cluster_keys,
@@ -49,6 +51,23 @@ def test_long_run(tmp_path, seed):
         cluster.start(4)
         run = Run(cluster, seed, batch=12, is_long=True, has_quotas=True, is_native=seed % 3 == 0)
         run.check(schedule(random.Random(seed), nodes=4, moves=1, kills=2))
+
+
+@pytest.mark.long
+def test_a_queued_ring_change_survives_the_leaders_outage(tmp_path):
+    def add_two_devices(cluster):
+        cluster.site.atoll("keeper", "pause", "replicator").check_returncode()
+        for index in (1, 2):
+            change_rings(index, ("add",), cluster)
+        assert cluster.rings().file.queue
+        cluster.site.atoll("keeper", "resume", "replicator").check_returncode()
+
+    with Cluster(tmp_path) as cluster:
+        cluster.start(3)
+        addresses = [rpc_address(one) for _, one in sorted(cluster.rings().devices.items())]
+        outage = [partial(kill_node, addresses.index(min(addresses))), Cluster.start_nodes]
+        Run(cluster, 0, batch=12).check([no_fault, add_two_devices, *outage])
+        assert len(cluster.rings().devices) == 5
 
 
 @pytest.mark.long

@@ -55,6 +55,8 @@ def verdict_of(fleet: Resource) -> Verdict:
         return Verdict("warn", f"One failing device can lose {count(at_risk, 'object')}", text)
     if fleet["rings"]["stage"] != "rest":
         return Verdict("", "Data is moving between devices", fleet["rings"]["waiting"].capitalize())
+    if fleet["rings"].get("queue") and fleet["rings"]["waiting"]:
+        return Verdict("warn", "A queued change is on hold", fleet["rings"]["waiting"].capitalize())
     return Verdict("ok", "All data is fully replicated")
 
 

@@ -1,0 +1,67 @@
+"""Lets a command wait for its change of the rings, and report the progress."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import trio
+
+from atoll.errors import OperatorError
+from storage.fleet.preview import ask_reports
+from storage.fleet.progress import Narrator, reported_progress
+from storage.node.change import is_cancelled, next_step
+from storage.node.report import facts_of_all, keeper_status, roster_of
+from storage.node.running import Running
+from storage.placement.rings_file import RingsFile, Stage
+
+LOOK_INTERVAL_S = 0.5
+CANCELLED = "the change was cancelled"
+Tell = Callable[[str], None]
+
+
+async def follow_change(running: Running, proposed: RingsFile, tell: Tell) -> None:
+    """Wait until the change has ended that some rings have started or queued.
+
+    Raises:
+        OperatorError: it was cancelled.
+    """
+    node, clock, narrator = running.node, running.world.clock, Narrator()
+    while node.follower.rings.file.epoch < proposed.epoch:
+        await node.follower.changed.wait()
+    start, dequeued = proposed, proposed.dequeued
+    if proposed.queue and proposed.queue[-1].epoch == proposed.epoch:
+        start, dequeued = await _wait_for_turn(running, proposed.epoch, tell), proposed.epoch
+    former = None if start.stage in (Stage.REST, Stage.EMPTYING) else start.rings
+    # The rings may rest only for a moment before the next queued change starts.
+    while (rings := node.follower.rings).file.dequeued == dequeued:
+        is_back = rings.target is rings.by_name and rings.file.rings == former
+        if is_back or is_cancelled(rings.file):
+            raise OperatorError(CANCELLED)
+        if rings.file.stage is Stage.REST and not rings.is_unfinished:
+            return
+        reports = await ask_reports(running)
+        step = next_step(rings, node.placement, facts_of_all(reports))
+        waiting = " ".join(map(roster_of(reports).name, step.waiting.split()))
+        stage, progress = rings.file.stage.name.lower(), reported_progress(reports.values())
+        for line in narrator.lines(clock.monotonic_s(), stage, waiting, progress):
+            tell(line)
+        await trio.sleep(LOOK_INTERVAL_S)
+
+
+async def _wait_for_turn(running: Running, epoch: int, tell: Tell) -> RingsFile:
+    """Return the rings once the change that was queued in an epoch has started."""
+    reported = ""
+    while (file := running.node.follower.rings.file).dequeued < epoch:
+        epochs = [request.epoch for request in file.queue]
+        if epoch not in epochs:
+            raise OperatorError(CANCELLED)
+        line = f"queued at position {epochs.index(epoch) + 1}"
+        if file.stage is Stage.REST:
+            statuses = map(keeper_status, (await ask_reports(running)).values())
+            line = next(
+                (one["queue_obstacle"] for one in statuses if "queue_obstacle" in one), line
+            )
+        if line != reported:
+            tell(reported := line)
+        await trio.sleep(LOOK_INTERVAL_S)
+    return file
