@@ -6,6 +6,7 @@ from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
 
+from atoll.supervisor.lock import holder
 from benchmarks.disks import loop_devices
 from storage.placement.rings_file import Stage
 from storage.placement.weights import FIRST_WEIGHT
@@ -81,12 +82,22 @@ def add_disk(soak: Soak) -> None:
     """Give a node its second disk, if one still lacks it, and store a disk's worth of data."""
     cluster = soak.cluster
     if nodes := [node for node in cluster.nodes if len(cluster.devices_of(node)) == 1]:
-        node = soak.random.choice(nodes)
-        _wait_for_rings(soak)
-        preview = json.loads(command(node, "device", "add", "--preview", "--json"))
-        cluster.mount(preview["device"], Path(preview["folder"]))
-        _change_device(soak, node, "add")
+        _add_device(soak, soak.random.choice(nodes))
         soak.extend_ballast()
+
+
+def drain_disk(soak: Soak) -> None:
+    """Exchange a working disk. The new one comes first, because the others lack the space."""
+    node, device = _choose_device(soak)
+    _add_device(soak, node)
+    _change_device(soak, node, "drain", device)
+
+    def check_stopped() -> None:
+        if holder(node.folder.role_locks / f"disk-{device}.lock"):
+            raise Unavailable(f"drained device {device} still has a process")
+
+    retry(check_stopped)
+    soak.cluster.pull(device)
 
 
 def add_node(soak: Soak) -> None:
@@ -157,6 +168,13 @@ def _move_processes(pids: list, group: Path) -> None:
             (group / "cgroup.procs").write_text(str(pid))
 
 
+def _add_device(soak: Soak, node: Node) -> None:
+    _wait_for_rings(soak)
+    preview = json.loads(command(node, "device", "add", "--preview", "--json"))
+    soak.cluster.mount(preview["device"], Path(preview["folder"]))
+    _change_device(soak, node, "add")
+
+
 def _change_device(soak: Soak, node: Node, *arguments: object) -> None:
     _wait_for_rings(soak)
     with soak.monitor.limited(f"device {arguments[0]}", PATIENCE_S - 30):
@@ -178,6 +196,6 @@ EVENTS = {
     event.__name__: event
     for event in (
         *(kill_node, kill_processes, slow_node, slow_disk, fill_disk, replace_disk, add_disk),
-        *(add_node, rotate_master_key, rotate_cluster_keys, restore_backups),
+        *(add_node, drain_disk, rotate_master_key, rotate_cluster_keys, restore_backups),
     )
 }

@@ -16,7 +16,7 @@ from tests.soak.growth import TOLERANCES, WINDOWS, find_growth
 from tests.soak.logs import check_line
 from tests.soak.sites import Primary
 
-DATA_MOVING_EVENTS = {"add_node", "add_disk", "replace_disk", "fill_disk"}
+DATA_MOVING_EVENTS = {"add_node", "add_disk", "drain_disk", "replace_disk", "fill_disk"}
 """These take most of a run. The other events leave the shared CPU freer, so latency is up to
 five times lower then, and some orders of the events would look like growth."""
 SPEED_SAMPLES = 15  # at least 30 s

@@ -70,7 +70,7 @@ class Primary(Cluster):
 
     def join(self, token: str) -> None:
         """Add a node, and move its device to a disk before its first start, as the manual says."""
-        root, device = self.site.folder.node(len(self.nodes)).root, len(self.disks)
+        root, device = self.site.folder.node(len(self.nodes)).root, max(self.disks) + 1
         listen, address = (f"{self.nodes[0].host}:{free_port()}" for _ in range(2))
         node = Node(root, listen, self.site)
         flags = "--name", root.name, "--listen", listen, "--address", address
