@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 import math
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from pathlib import Path
 
 import trio
@@ -60,6 +60,7 @@ class Duty:
         round_ended_s: when the last round ended, in seconds since 1970; 0 before the first one.
         spent_bytes: how many bytes it was charged for.
         failure_logs: one for each of its running tasks.
+        raise_priority: gives the process the normal CPU priority while its context is open.
     """
 
     def __init__(self, name: str, clock: Clock, budget: Budget) -> None:
@@ -69,6 +70,7 @@ class Duty:
         self.spent_bytes = 0
         self.round_s = self.round_ended_s = 0.0
         self.failure_logs: list[FailureLog] = []
+        self.raise_priority: Callable[[], AbstractContextManager[None]] = nullcontext
         self._clock = clock
         self._budget = budget
         self._changed = trio.Event()
@@ -101,6 +103,16 @@ class Duty:
         """Charge the budget, and wait until the work is allowed."""
         self.spent_bytes += size_bytes
         await self._budget.spend(size_bytes, operations)
+
+    async def catch_up(self, run_page: Callable[[], Awaitable[bool]]) -> None:
+        """Work off a queue without pauses, while `run_page` reports that it found much to do.
+
+        Clients add to such a queue at the normal CPU priority, so a backlog needs the same.
+        """
+        if is_behind := await run_page():
+            with self.raise_priority():
+                while is_behind:
+                    is_behind = await run_page()
 
     async def run(self, work: Callable[[], Awaitable[None]], *, is_strict: bool = False) -> None:
         """Run the work for ever. Pausing cancels it; after that, or a failure, it starts again.

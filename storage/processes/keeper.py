@@ -131,7 +131,7 @@ async def _work(context: RoleContext, changed: trio.Event, priority: KeeperPrior
     opening = open_node(world, context.data, context.config, KEEPER_SLOT)
     async with opening as node, together() as nursery:
         nursery.start_soon(priority.follow, node.follower)
-        await run_keeper(context, node, changed, KeeperOptions())
+        await run_keeper(context, node, changed, KeeperOptions(raise_priority=priority.raised))
         nursery.cancel_scope.cancel()
 
 
@@ -179,6 +179,8 @@ class Keeper:
             self._budget,
             self._settings.audit_bytes_per_s_max,
         )
+        for duty in self.duties:
+            duty.raise_priority = options.raise_priority
         self._lifecycle = LifecycleJobs(
             context, node, self._rounds, self.duties["lifecycle"], self._count
         )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 
 from storage.auditor.row_check import WrongRow
@@ -24,6 +25,7 @@ class KeeperOptions:
         run_job: runs a job, given its name.
         is_strict: whether an unexpected error of a job ends the keeper.
         on_wrong_row: is called before the audit repairs a listing row.
+        raise_priority: see `storage.duties.duty.Duty`.
     """
 
     probe: Probe = probe
@@ -33,3 +35,4 @@ class KeeperOptions:
     reap_interval_s: float = 10.0
     sweep_interval_s: float = 10.0
     on_wrong_row: Callable[[WrongRow], None] = lambda _: None
+    raise_priority: Callable[[], AbstractContextManager[None]] = nullcontext

@@ -1,8 +1,10 @@
-"""Gives the keeper a low CPU priority, except while a change of the rings waits for it."""
+"""Gives the keeper a low CPU priority, except during ring changes and backlogs of repairs."""
 
 from __future__ import annotations
 
 import os
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 from atoll.linux import schedule_as_batch, set_nice
 from atoll.log import get_logger
@@ -16,30 +18,47 @@ class KeeperPriority:
     """The nice value of this process. Create it before any other thread starts.
 
     Args:
-        increment: is added to the present value while the rings are at rest.
+        increment: is added to the present value while nothing is urgent.
     """
 
     def __init__(self, increment: int) -> None:
         self._normal = self._current = os.nice(0)
         self._increment = increment
+        self._backlogs = 0
+        self._is_changing = self._has_warned = False
         if increment:
             schedule_as_batch()
 
     async def follow(self, follower: RingFollower) -> None:
         """Set the priority whenever the rings change, until cancelled."""
         while True:
-            is_at_rest = follower.rings.file.stage is Stage.REST
-            self._set(self._normal + self._increment * is_at_rest)
+            self._is_changing = follower.rings.file.stage is not Stage.REST
+            self._update()
             await follower.changed.wait()
 
-    def _set(self, nice: int) -> None:
+    @contextmanager
+    def raised(self) -> Iterator[None]:
+        """Keep the normal priority while the context is open."""
+        self._backlogs += 1
+        try:
+            self._update()
+            yield
+        finally:
+            self._backlogs -= 1
+            self._update()
+
+    def _update(self) -> None:
+        nice = self._normal + (0 if self._is_changing or self._backlogs else self._increment)
         if nice == self._current:
             return
         self._current = nice
         try:
             set_nice(nice)
         except PermissionError:
+            if self._has_warned:
+                return
+            self._has_warned = True
             log.warning(
-                "cannot raise the keeper's priority; the ring change is slower on a busy CPU",
+                "cannot raise the keeper's priority; a busy CPU slows ring changes and repairs",
                 remedy="run with RLIMIT_NICE 20 or CAP_SYS_NICE, or set storage.keeper_nice to 0",
             )

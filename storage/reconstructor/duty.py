@@ -18,7 +18,7 @@ from storage.node.node import Node
 from storage.placement.rings_file import Stage
 from storage.proxy.erasure.repair import Repairs
 from storage.proxy.garbage import OrphanCollector
-from storage.reconstructor.reconstructor import ReconstructionReport, Reconstructor
+from storage.reconstructor.reconstructor import DEBTS_A_ROUND, ReconstructionReport, Reconstructor
 from storage.settings import StorageSettings
 
 RETRY_S_MIN = 1.0
@@ -91,10 +91,16 @@ class ReconstructionDuty:
 
     async def _settle_debts(self) -> None:
         while True:
-            with isolate("the queue of missing fragments"):
-                self._note("debts", await self._reconstructor.settle_debts())
-            self._count("fragments_dropped", await self._reconstructor.collect_orphans())
+            await self._duty.catch_up(self._settle_page)
             await rest(self._settings.keeper_interval_s)
+
+    async def _settle_page(self) -> bool:
+        report = ReconstructionReport()
+        with isolate("the queue of missing fragments"):
+            report = await self._reconstructor.settle_debts()
+            self._note("debts", report)
+        self._count("fragments_dropped", await self._reconstructor.collect_orphans())
+        return 2 * report.settled >= DEBTS_A_ROUND  # the debts of recent overwrites have to wait
 
     async def _sweep(self) -> None:
         """Sweep after the start, and whenever fragments may have to be rebuilt or moved.

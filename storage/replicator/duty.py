@@ -109,14 +109,18 @@ class ReplicationDuty:
 
     async def _repair_device(self, number: int) -> None:
         """Repair damaged and missing payloads as soon as they are in the device's ledger."""
-        while True:
+
+        async def repair_page() -> bool:
             repaired = 0
             if self._node.devices[number].replica.failed is None:
                 with isolate(f"the damaged copies of device {number}"):
                     repaired = (await self._repairs[number].run_once()).mended
                     self._count("payloads_mended", repaired)
-            if repaired < DAMAGES_A_ROUND:
-                await rest(self._settings.keeper_interval_s)
+            return 2 * repaired >= DAMAGES_A_ROUND  # some are overwritten before their turn
+
+        while True:
+            await self._duty.catch_up(repair_page)
+            await rest(self._settings.keeper_interval_s)
 
     async def _replicate_devices(self) -> None:
         """Compare devices with their peers, more often while one is being filled or emptied."""

@@ -1,4 +1,4 @@
-"""The keeper has the normal CPU priority while the rings change."""
+"""The keeper has the normal CPU priority while the rings change, or repair is behind."""
 
 import os
 from types import SimpleNamespace
@@ -7,6 +7,8 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
+from atoll.world import real_world
+from storage.duties.duty import free_duty
 from storage.placement.rings_file import Stage
 from storage.processes import keeper_priority
 
@@ -32,3 +34,19 @@ async def test_the_priority_follows_the_stage(monkeypatch, is_allowed):
             await wait_all_tasks_blocked()
         nursery.cancel_scope.cancel()
     assert requested == [10, 0, 10]
+
+
+async def test_a_backlog_has_the_normal_priority_until_it_ends(monkeypatch):
+    values, seen, normal = [10], [], os.nice(0)
+    monkeypatch.setattr(keeper_priority, "set_nice", lambda nice: values.append(nice - normal))
+    monkeypatch.setattr(keeper_priority, "schedule_as_batch", lambda: None)
+    duty, priority = free_duty(real_world().clock), keeper_priority.KeeperPriority(10)
+    duty.raise_priority = priority.raised
+
+    async def run_page():
+        seen.append(values[-1])
+        return len(seen) % 3 != 0
+
+    for _ in range(2):  # the process starts at the normal priority
+        await duty.catch_up(run_page)
+    assert (seen[3:], values[-1]) == ([10, 0, 0], 10)

@@ -3,11 +3,14 @@
 from types import SimpleNamespace
 from unittest.mock import Mock
 
+import pytest
 import trio
 
 from storage.duties.duty import Budget, Duty
 from storage.placement.epochs import Epochs
 from storage.placement.rings_file import Stage
+from storage.proxy.engine import Versioning
+from storage.reconstructor import reconstructor
 from storage.reconstructor.duty import ReconstructionDuty
 from storage.settings import StorageSettings
 from tests.storage.proxy.erasure.erasure_env import coded, some_bytes
@@ -64,4 +67,20 @@ async def test_a_duplicate_that_a_fence_spared_is_removed_soon(autojump_clock):
         resume.set()
         await trio.sleep(10)
         assert places(write.store, write.record)[5] == [write.own[5]]
+        nursery.cancel_scope.cancel()
+
+
+@pytest.mark.slow
+async def test_a_backlog_of_missing_fragments_is_rebuilt_without_pauses(autojump_clock):
+    async with coded(devices=6) as store, trio.open_nursery() as nursery:
+        own = store.devices("o")
+        pull(store, own[5])
+        count = reconstructor.DEBTS_A_ROUND + 1
+        for _ in range(count):
+            await store.put("o", some_bytes(2000), Versioning.ENABLED)
+        bring_back(store)
+        reconstruction = emptying(store.memory, own[:1], set())
+        nursery.start_soon(reconstruction._settle_debts)
+        await trio.sleep(0.9 * StorageSettings().keeper_interval_s)
+        assert reconstruction.repairs.made == count
         nursery.cancel_scope.cancel()

@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+from unittest.mock import Mock
+
 import pytest
+import trio
 
 from storage.duties.duty import free_duty
 from storage.model.mutation import MarkDamaged
 from storage.model.object import ObjectRecord
+from storage.placement.epochs import Epochs
 from storage.replica import reads
-from storage.replicator import damage_repair
+from storage.replicator import damage_repair, duty
 from storage.replicator.damage_repair import DamageRepair, RepairReport
+from storage.settings import StorageSettings
 from tests.storage.ledger.test_ledger import LARGE, SMALL, agreed, ledger_of, made, put
 from tests.storage.memory_store import MemoryStore, memory_store
 from tests.storage.storage_samples import spoil
@@ -72,3 +78,29 @@ async def test_a_lasting_backlog_takes_bounded_memory(autojump_clock, monkeypatc
                 await damage(env, 0, name)
             assert sum([(await repair.run_once()).left for _ in range(3)]) == 5
             assert len(repair._retries) == 3
+
+
+async def test_a_copy_that_fails_does_not_slow_down_a_backlog(autojump_clock, monkeypatch):
+    for module in (damage_repair, duty):
+        monkeypatch.setattr(module, "DAMAGES_A_ROUND", 4)
+    async with memory_store(devices=2, replicas=2) as env, trio.open_nursery() as nursery:
+        container = await made(env)
+        names = sorted("abcdefghi", key=lambda name: env.hasher("AUTH_a", "c", name))
+        for name in names:
+            await put(env, container, name, SMALL)
+            await damage(env, 0, name)
+        await damage(env, 1, names[0])
+        node = SimpleNamespace(
+            store=env.store,
+            placement=env.placement,
+            replicas=env.voters.replicas,
+            devices=env.devices,
+            epochs=Epochs(),
+            latencies=None,
+        )
+        settings, budget = StorageSettings(), free_duty(env.world.clock)
+        replication = duty.ReplicationDuty(env.world, node, settings, Mock(), budget)
+        nursery.start_soon(replication._repair_device, 0)
+        await trio.sleep(0.9 * settings.keeper_interval_s)
+        assert len(await env.devices[0].replica.read(reads.DAMAGES, b"", 100)) == 1
+        nursery.cancel_scope.cancel()
