@@ -10,7 +10,7 @@ from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError
 from storage.device.space import DeviceSpace
 from storage.fleet.move_sizes import moving_bytes
-from storage.fleet.progress import reported_pace
+from storage.fleet.progress import DEVICE_BYTES_PER_S, reported_pace
 from storage.fleet.space import Fullness, find_shortage, predict_fullness
 from storage.node.planning import Plan
 from storage.node.report import Report, ask_nodes, ask_supervisor, spaces_of
@@ -80,6 +80,8 @@ async def estimate(
     pace = reported_pace((await ask_reports(running)).values())
     if pace.node_bytes_per_s:  # disks and networks are often slower than the keepers' limit
         copying_s = max(copying_s, max(by_node.values(), default=0) / pace.node_bytes_per_s)
+    else:
+        copying_s = max(copying_s, max(incoming.values(), default=0) / DEVICE_BYTES_PER_S)
     spaces = spaces or {}
     staying = planned.staying
     fullness = predict_fullness(incoming, outgoing, spaces)

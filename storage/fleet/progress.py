@@ -16,7 +16,11 @@ STEPS_S: Final = 8.0
 STEPS_S_MAX: Final = 60.0
 """If a change took longer, it waited for an outage or a long upload, which is not typical."""
 COPYING_S_MIN: Final = 6.0
-"""A shorter time of copying has too few samples for a rate."""
+"""A shorter time of copying has few samples, so its rate does not replace an earlier one."""
+COPIED_BYTES_MIN: Final = 32 * 2**20
+"""With less, the time goes into comparisons, and says nothing about the rate."""
+DEVICE_BYTES_PER_S: Final = 64 * 2**20
+"""The assumed rate at which a device is filled, until a rate has been measured."""
 RATE_WINDOW_S: Final = 30.0
 LINE_INTERVAL_S: Final = 5.0
 PROGRESS: Final = "rings_progress"
@@ -89,6 +93,7 @@ class ProgressMeter:
         copies = self._total.copies if is_filled else min(copies, self._total.copies)
         self._moved = Amounts(copies, min(fragments, self._total.fragments))
         is_copying = before.copies < self._total.copies or 0 < fragments < self._total.fragments
+        is_copying |= self._moved.fragments > before.fragments
         if is_copying and self._samples and sum(self._moved) > self._samples[0][1]:  # not stalled
             self._copying_s += now_s - self._samples[-1][0]
         self._samples.append((now_s, sum(self._moved)))
@@ -97,9 +102,11 @@ class ProgressMeter:
 
     def pace(self, duration_s: float, earlier: Pace) -> Pace:
         """Return the pace of the change, given how long it took, and that of earlier changes."""
-        rate = earlier.node_bytes_per_s
-        if self._copying_s >= COPYING_S_MIN:
-            rate = max(self._copied.values(), default=0) / self._copying_s
+        rate, copied_bytes = earlier.node_bytes_per_s, max(self._copied.values(), default=0)
+        if copied_bytes < COPIED_BYTES_MIN or not self._copying_s:
+            return Pace(min(duration_s, STEPS_S_MAX), rate)
+        if self._copying_s >= COPYING_S_MIN or not rate:
+            rate = copied_bytes / self._copying_s
         return Pace(min(duration_s - self._copying_s, STEPS_S_MAX), rate)
 
     def facts(self) -> dict[str, int | None]:

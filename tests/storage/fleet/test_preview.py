@@ -16,6 +16,7 @@ from storage.fleet.progress import (
     STEPS_S,
     Amounts,
     Narrator,
+    Pace,
     ProgressMeter,
     copy_counters,
     progress_text,
@@ -147,6 +148,26 @@ def test_the_meter_follows_restarts_and_silent_nodes():
     assert sample(80, is_filled=True, a=(5000, 300)) == "1.2 GiB of 1.2 GiB moved"
 
 
+def test_a_short_change_gives_a_rate_unless_one_is_known():
+    meter = ProgressMeter(Amounts(40 * MIB, 40 * MIB), Amounts())
+    for now_s, copied in (
+        (2, (0, 0)),
+        (4, (40 * MIB, 0)),
+        (10, (40 * MIB, 0)),
+        (12, (40 * MIB, 40 * MIB)),
+    ):
+        meter.record(now_s, {"a": Amounts(*copied)}, is_filled=now_s > 4)
+    assert meter.pace(14, Pace()) == Pace(10, 20 * MIB)
+    assert meter.pace(14, Pace(8, 50)) == Pace(10, 50)
+
+
+def test_a_change_of_a_few_bytes_gives_no_rate():
+    meter = ProgressMeter(Amounts(5000), Amounts())
+    for now_s, copied in ((0, 0), (4, 2000), (8, 5000)):
+        meter.record(now_s, {"a": Amounts(copied)}, is_filled=False)
+    assert meter.pace(14, Pace()) == Pace(14, 0)
+
+
 def test_a_command_prints_new_activities_at_once_and_other_news_every_few_seconds():
     narrator = Narrator()
     seen = [(0, "joining", "a"), (1, "fenced", "b"), (2, "proving", ""), (3, "proving", "c")]
@@ -169,6 +190,7 @@ def test_reports_of_older_nodes_have_no_progress():
 def test_a_drain_that_does_not_fit_needs_force_and_reports_its_progress(monkeypatch, capsys):
     monkeypatch.setattr(machine, "DUTIES", ("replicator", "reconstructor", "updater", "mover"))
     monkeypatch.setattr(progress_duty, "INTERVAL_S", 0.5)
+    monkeypatch.setattr("storage.fleet.progress.COPIED_BYTES_MIN", 1)
 
     async def spend_slowly(self, size_bytes, operations=1, spend=Duty.spend):
         async with turn:
