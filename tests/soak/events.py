@@ -62,7 +62,7 @@ def fill_disk(soak: Soak) -> None:
         _hold(soak, health.device_full(device))
     soak.expect_health(health.HEALTHY)
     if soak.cluster.rings().intended[device].weight != weight:
-        _change_device(soak, node, "weight", device)
+        _change_device(soak, node, "weight", device, "--force")  # disks may be nearly full here
 
 
 def replace_disk(soak: Soak) -> None:
@@ -90,7 +90,7 @@ def drain_disk(soak: Soak) -> None:
     """Exchange a working disk. The new one comes first, because the others lack the space."""
     node, device = _choose_device(soak)
     _add_device(soak, node)
-    _change_device(soak, node, "drain", device)
+    _change_device(soak, node, "drain", device, "--force")  # the old one may be nearly full
 
     def check_stopped() -> None:
         if holder(node.folder.role_locks / f"disk-{device}.lock"):
