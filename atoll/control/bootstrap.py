@@ -22,6 +22,7 @@ from atoll.errors import ConfigError
 from atoll.registry import SERVICES
 from atoll.roles import Bootstrap, RoleInstance
 from atoll.world import World
+from atoll.world.own_address import main_addresses, resolve
 
 
 def prepare(config: Config, data: Path, world: World) -> Bootstrap:
@@ -34,7 +35,7 @@ def plan(
     config: Config, services: Mapping[str, tuple[int, str]], node: Node | None = None
 ) -> Bootstrap:
     """Return the plan for the process that these services need; `node` is set in a cluster."""
-    users = {_canonical(node.address): "traffic between nodes"} if node else {}
+    users = {node.address: "traffic between nodes"} if node else {}
     _claim(users, "server.listen", [at for at in store_addresses(config) if not at.endswith(":0")])
     names, role = enabled_services(config, services), "control"
     bus = (bus_address(config, node),) if node and names else for_agents(config)
@@ -44,7 +45,7 @@ def plan(
         names, role = tuple(services), "forwarder"
     clients, problems = listening(config, services, names), []
     is_optional = role == "forwarder" and not uses_own_node(config)
-    if is_optional and _canonical(clients[0]) in users:
+    if is_optional and _user_of(users, clients[0]):
         problems = [f"This node forwards no clients to the services: its store uses {clients[0]}"]
         clients = ("127.0.0.1:0",)
     admin = for_administrators(config)
@@ -75,14 +76,30 @@ def _is_shared(config: Config) -> bool:
 def _claim(users: dict[str, str], setting: str, addresses: Sequence[str]) -> None:
     """Record the user of addresses. With SO_REUSEPORT, the kernel would accept a second one."""
     for address in addresses:
-        if user := users.get(_canonical(address)):
+        if user := _user_of(users, address):
             section, _, name = setting.partition(".")
             flag = "--listen " if section == "server" else f"--set {setting}="
             remedy = f"choose another address with {flag}HOST:PORT"
             raise ConfigError(section, name, f"{address} is also used for {user}; {remedy}")
-        users[_canonical(address)] = setting
+        users[address] = setting
 
 
-def _canonical(address: str) -> str:
-    host, _, port = address.rpartition(":")
-    return f"127.0.0.1:{port}" if host == "localhost" and port != "0" else address
+def _user_of(users: Mapping[str, str], address: str) -> str:
+    return next((user for taken, user in users.items() if _overlap(taken, address)), "")
+
+
+def _overlap(first: str, second: str) -> bool:
+    """Return whether the server at one address would get clients of the other."""
+    (host, port), (other_host, other_port) = first.rsplit(":", 1), second.rsplit(":", 1)
+    is_same_port = int(port) == int(other_port) != 0
+    return first == second or (is_same_port and bool(_ips(host) & _ips(other_host)))
+
+
+def _ips(host: str) -> set[str]:
+    """Return the IP addresses at which clients expect a server that listens on a host.
+
+    Beside a wildcard, another server may have the same port on a secondary address.
+    """
+    if host == "0.0.0.0":  # noqa: S104
+        return {host, "127.0.0.1", *main_addresses()}
+    return {"::", "::1"} if host == "[::]" else {host, *resolve(host.strip("[]"))}

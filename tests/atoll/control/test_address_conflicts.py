@@ -9,6 +9,11 @@ from atoll.registry import SERVICES
 from storage.placement.node_file import NodeIdentity
 
 
+@pytest.fixture(autouse=True)
+def main_address(monkeypatch):
+    monkeypatch.setattr("atoll.control.bootstrap.main_addresses", lambda: ["10.0.0.1"])
+
+
 def planned(store, settings, node=None):
     return plan(Config().replace("the test", {"server.listen": store, **settings}), SERVICES, node)
 
@@ -19,6 +24,11 @@ def planned(store, settings, node=None):
         ("127.0.0.1:5000", {}, "control.listen=HOST:PORT"),
         ("127.0.0.1:4998", {"server.nodes": 3}, "127.0.0.1:5000 is also used for server.listen"),
         ("10.0.0.1:80", {"control.listen": "10.0.0.1:80"}, "control.listen="),
+        ("0.0.0.0:80", {"control.listen": "10.0.0.1:80"}, "control.listen="),
+        ("10.0.0.1:80", {"control.listen": "0.0.0.0:80"}, "control.listen="),
+        ("10.0.0.1:80", {"control.listen": "10.0.0.1:080"}, "control.listen="),
+        ("[::]:80", {"control.listen": "[::1]:80"}, "control.listen="),
+        ("[0::1]:80", {"control.listen": "[::1]:80"}, "control.listen="),
         ("[::1]:80", {"control.admin_listen": "[::1]:80"}, "control.admin_listen="),
         ("127.0.0.1:80", {"bus.listen": "localhost:80"}, "bus.listen="),
         ("127.0.0.1:80", {"bus.listen": "127.0.0.1:5000"}, "also used for control.listen"),
