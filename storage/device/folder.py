@@ -14,7 +14,7 @@ from dataclasses import asdict, dataclass, replace
 from functools import cached_property, lru_cache, partial
 from pathlib import Path
 
-from atoll.errors import RefusedError
+from atoll.errors import OperatorError, RefusedError
 from atoll.ticking import is_idle
 from atoll.world import (
     Disk,
@@ -227,6 +227,15 @@ class DeviceFolder:
         if reason is not None:
             raise RefusedError(f"{self.root}: the device was failed: {reason}; {remedy(number)}")
         return description
+
+    def refuse_other_device(self, number: int) -> None:
+        """Raise OperatorError if the disk that is meant to become a device holds another one."""
+        description = self.read()
+        if description is not None and description.number != number:
+            raise OperatorError(
+                f"{self.root}: this disk holds device {description.number}, not {number}; put it "
+                "back, or erase it once that device is drained"
+            )
 
     def index_folder(self, description: DeviceDescription) -> Path:
         """Return the folder of the index and its journal."""

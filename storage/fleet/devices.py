@@ -381,6 +381,8 @@ class Replacement:
             self._is_begun = self._folder.read() is not None and self._folder.failure() is None
         except RefusedError:  # the preview is needed while the dead disk is still mounted
             self._is_begun = False
+        if self._is_begun:
+            self._folder.refuse_other_device(number)
         if self._is_begun and self._folder.is_filled():
             raise OperatorError(
                 f"device {number} works; empty it by atoll device drain {number}, or add another "
@@ -468,6 +470,7 @@ def prepare_device(running: Running, number: int, index_parent: Path | None = No
         OperatorError: something else is there.
     """
     folder = DeviceFolder(running.world.disk, StorageFolder(running.data).device(number))
+    folder.refuse_other_device(number)
     description = folder.read()
     if description is None or description.cluster_id != running.node.cluster.cluster_id:
         format_device(running, number, index_parent, is_filled=True)

@@ -76,3 +76,16 @@ def test_the_folder_of_a_new_device_is_made_once(tmp_path: Path) -> None:
     node.cluster.cluster_id = "another"
     with pytest.raises(OperatorError, match="there is something in it"):
         prepare_device(running, 4)
+
+
+@pytest.mark.parametrize("command", [prepare_device, Replacement])
+def test_a_disk_from_another_node_is_refused(tmp_path: Path, command: Any) -> None:
+    world = real_world()
+    node = SimpleNamespace(
+        cluster=SimpleNamespace(cluster_id="cluster"),
+        follower=SimpleNamespace(rings=SimpleNamespace(devices={4: None})),
+        identity=SimpleNamespace(owns=lambda _: True),
+    )
+    DeviceFolder(world.disk, StorageFolder(tmp_path).device(4)).format(world, "cluster", 1, 1 << 24)
+    with pytest.raises(OperatorError, match="this disk holds device 1, not 4; put it back"):
+        command(SimpleNamespace(node=node, data=tmp_path, world=world), 4)
