@@ -6,7 +6,7 @@ import socket
 from contextlib import suppress
 from ipaddress import IPv4Address, IPv6Address, ip_address
 
-_EVERY = ("0.0.0.0", "[::]")  # noqa: S104 - what to look out for
+WILDCARDS = ("0.0.0.0", "[::]")  # noqa: S104 - what to look out for
 _SIOCGIFADDR = 0x8915
 _ELSEWHERE = "192.0.2.1"
 """An address that no machine has (RFC 5737)."""
@@ -36,7 +36,7 @@ def reachable(address: str) -> str:
     if there is one.
     """
     host, _, port = address.rpartition(":")
-    if host not in _EVERY:
+    if host not in WILDCARDS:
         return address
     return f"{source_towards(_ELSEWHERE) or '127.0.0.1'}:{port}"
 

@@ -95,10 +95,18 @@ def rename(data: Path, name: str, new_name: str) -> None:
 @click.command()
 @data_option
 @click.argument("new_address", metavar="HOST:PORT")
-def address(data: Path, new_address: str) -> None:
+@click.option(
+    "--peer",
+    "peers",
+    multiple=True,
+    metavar="OLD=NEW",
+    help="The old and new HOST:PORT of a node that moves at the same time; repeatable.",
+)
+def address(data: Path, new_address: str, peers: tuple[str, ...]) -> None:
     """Change the cluster address of the node in DIR, which must be stopped.
 
-    The node informs the cluster at its next start. Change one node at a time.
+    The node informs the cluster at its next start. If several nodes move at once, give each of
+    them the same list of --peer options.
     """
     from atoll.data_folder import DataFolder
     from atoll.errors import OperatorError
@@ -110,8 +118,10 @@ def address(data: Path, new_address: str) -> None:
     if DataFolder(data.parent).nodes.exists():
         raise OperatorError(f"{data}: the addresses of the nodes of atoll up --nodes are fixed")
     with keep_stopped(disk, data):
-        set_address(disk, data, new_address)
+        set_address(disk, data, new_address, peers)
     click.echo(f"the node has the address {new_address} from its next start on")
+    if not peers:
+        click.echo("if other nodes move at the same time, repeat this with --peer OLD=NEW for each")
 
 
 async def _stop_being_standby(running: Running) -> None:

@@ -25,6 +25,7 @@ from storage.node.decisions import Decisions
 from storage.node.node import Node
 from storage.node.peers import RINGS
 from storage.node.report import REPORT_DEADLINE_S, Ask, ask_nodes, devices_up, facts_of_all
+from storage.node.routes import read_routes, write_routes
 from storage.placement.rings import Rings, check_successor, write_rings
 from storage.placement.rings_file import RingsFile, Stage, read_epoch
 from storage.rpc.errors import RpcError
@@ -59,7 +60,9 @@ class Mover:
         self._ask = ask
         self._decisions = Decisions(node.store)
         self._looked_s = -DECISIONS_INTERVAL_S
+        self._has_met = False
         self._planned: set[int] | None = None
+        self._routes = read_routes(world.disk, node.folder.root)
         self._heard_s: dict[int, float] = {}
         self.waiting = ""
 
@@ -83,12 +86,15 @@ class Mover:
         if devices != self._planned:
             await self._ask("plan")  # so that exactly the node's devices have disk processes
             self._planned = devices
+        if (routes := dict(self._node.peers.routes)) != self._routes:
+            # An old address may be used again, so its route must not outlive the move.
+            write_routes(self._world.disk, self._node.folder.root, routes)
+            self._routes = routes
         newer = await self._find_newer(rings.file.epoch)
         if newer is not None:
             install_rings(self._world, self._node, self._folder, newer)
         elif is_moving(self._node.identity, rings):
-            threads = self._world.threads
-            await self._take(await threads.run(with_new_address, rings, self._node.identity))
+            await self._enter_address(rings)
         elif rings.file.stage is Stage.REST:
             self.waiting = ""
             self._heard_s.clear()
@@ -104,6 +110,15 @@ class Mover:
                 await self._take(step.next)
         else:
             self.waiting = ""
+
+    async def _enter_address(self, rings: Rings) -> None:
+        """Put this node's new address in the rings, unless it still runs at the old one."""
+        node = self._node
+        if not self._has_met:
+            await node.peers.meet_all()
+            self._has_met = True
+        node.peers.refuse_duplicate()
+        await self._take(await self._world.threads.run(with_new_address, rings, node.identity))
 
     async def _take(self, file: RingsFile) -> None:
         with self._node.epochs.request():

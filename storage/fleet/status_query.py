@@ -18,6 +18,7 @@ from storage.data_folder import StorageFolder
 from storage.fleet.status import SILENT, fleet_status
 from storage.node.peers import Peers
 from storage.node.report import Ask, Report, ask_nodes, ask_supervisor
+from storage.node.routes import read_routes
 from storage.placement.epochs import Epochs
 from storage.placement.node_file import NodeIdentity, read_node
 from storage.placement.rings import Rings, read_rings
@@ -62,6 +63,7 @@ async def read_reports(world: World, data: Path, config: Config) -> Fleet:
         RpcSettings(),
         epochs,
         with_node_certificate(config, data, world)[NodesSettings].client(world.clock),
+        routes=read_routes(world.disk, data),
     )
     peers.follow(rings)
     async with together() as nursery:

@@ -25,6 +25,7 @@ from storage.device.folder import DeviceFolder
 from storage.ledger.fsck import OpenDevice
 from storage.model.index import IndexFailedError, IndexFullError
 from storage.node.peers import Peers
+from storage.node.routes import read_routes
 from storage.node.running import read_config
 from storage.placement.epochs import Epochs
 from storage.placement.node_file import ALONE, NodeIdentity, read_node
@@ -129,7 +130,17 @@ async def reach_others(
     epochs.enter(opened.rings.file.epoch, opened.rings.file.floor)
     root = nodes_below(DataFolder(data))[0].root
     tls = with_node_certificate(read_config(root), root, world)[NodesSettings].client(world.clock)
-    peers = Peers(world, opened.cluster, opened.node, opened.replicas, RpcSettings(), epochs, tls)
+    routes = read_routes(world.disk, root)
+    peers = Peers(
+        world,
+        opened.cluster,
+        opened.node,
+        opened.replicas,
+        RpcSettings(),
+        epochs,
+        tls,
+        routes=routes,
+    )
     peers.follow(opened.rings)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(peers.run)

@@ -37,6 +37,10 @@ READ_CHANNELS = ReleaseFeature("read-channels", "0.5.0", Scope.PEER, "native rea
 """The node knows the connections of `storage.node.read_channels`."""
 RECOVERY = ReleaseFeature("recovery", "0.4.0", Scope.PEER, "recoveries from a lost majority")
 """The node takes the rings of `storage.fleet.recovery`, and gives lost devices no vote."""
+NODE_MOVES = ReleaseFeature(
+    "node-moves", "0.5.0", Scope.PEER, "simultaneous address changes and checks for copied nodes"
+)
+"""The node reads `storage.node.routes`, and its hello has its number and address."""
 
 SHARDS = ReleaseFeature("shards", "0.3.0", Scope.CLUSTER, "sharded containers")
 TIERS = ReleaseFeature("tiers", "0.3.0", Scope.CLUSTER, "storage tiers and policy changes")

@@ -2,18 +2,22 @@
 
 The operator changes it in the folder of the stopped node. When the node runs again, it still
 reaches the others, and its own devices vote, so it can decide on rings that have the new address.
+If the others have moved too, it reaches them through `storage.node.routes`.
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
 from atoll.config.settings import address_error
 from atoll.errors import OperatorError
 from atoll.world import Disk
+from atoll.world.own_address import WILDCARDS
 from storage.data_folder import StorageFolder
 from storage.node.endpoints import host_of
+from storage.node.routes import write_routes
 from storage.placement.node_file import NodeIdentity, read_node, rpc_address, write_node
 from storage.placement.rings import Rings, read_rings
 from storage.placement.rings_file import RingsFile
@@ -22,16 +26,16 @@ OPEN_SEGMENTS = "open"
 """The folder of a device that holds the open segments of volumes."""
 
 
-def set_address(disk: Disk, data: Path, address: str) -> None:
-    """Give the stopped node in a folder another address.
+def set_address(disk: Disk, data: Path, address: str, peers: Sequence[str] = ()) -> None:
+    """Give the stopped node in a folder another address; safe to repeat.
+
+    Args:
+        peers: "OLD=NEW" for each node that moves at the same time; may include this one.
 
     Raises:
         OperatorError: the address is invalid or taken, or the node cannot change it now.
     """
-    if message := address_error(address):
-        raise OperatorError(f"the address {message}")
-    if not int(address.rpartition(":")[2]):
-        raise OperatorError("the address needs a port other than 0")
+    _check_address(address)
     identity, folder = read_node(disk, data), StorageFolder(data)
     if not identity.address:
         raise OperatorError(
@@ -43,10 +47,11 @@ def set_address(disk: Disk, data: Path, address: str) -> None:
         raise OperatorError("this node was removed from the cluster; let it join again")
     if address != former and address in rings.members:
         raise OperatorError(f"another node has the address {address}")
+    routes = _parse_routes(peers, rings.members, former, address)
     devices = tuple(sorted(number for number, one in rings.devices.items() if identity.owns(one)))
     # Volumes find the copies of their open segments by the address of the node.
     roots = (folder.volumes, *map(folder.device, devices))
-    if any(disk.entries(root / OPEN_SEGMENTS) for root in roots):
+    if address != identity.address and any(disk.entries(root / OPEN_SEGMENTS) for root in roots):
         raise OperatorError(
             "this node holds recent writes to volumes; start it, detach the volumes, and stop it "
             "once its metric atoll_volume_open_segments is 0"
@@ -54,7 +59,39 @@ def set_address(disk: Disk, data: Path, address: str) -> None:
     moved = replace(identity, address=address, former_address=former, moved_devices=devices)
     if host_of(identity.listen) == host_of(identity.address):
         moved = replace(moved, listen=f"{host_of(address)}:{identity.listen.rpartition(':')[2]}")
+    write_routes(disk, data, routes)
     write_node(disk, data, moved)
+
+
+def _check_address(address: str) -> None:
+    if message := address_error(address):
+        raise OperatorError(f"the address {message}")
+    if not int(address.rpartition(":")[2]):
+        raise OperatorError("the address needs a port other than 0")
+    if host_of(address) in WILDCARDS:
+        raise OperatorError(f"other nodes cannot connect to {address}")
+
+
+def _parse_routes(
+    peers: Sequence[str], members: set[str], former: str, address: str
+) -> dict[str, str]:
+    """Return the routes to other nodes, for a node that moves from `former` to `address`."""
+    moves = {former: address}
+    for text in peers:
+        old, _, new = text.partition("=")
+        if not new:
+            raise OperatorError(f"--peer {text}: expected OLD=NEW, each as HOST:PORT")
+        _check_address(new)
+        if old not in members:
+            if new in members:
+                continue  # it has moved already
+            known = ", ".join(sorted(members))
+            raise OperatorError(f"--peer {text}: there is no node {old}; the nodes are: {known}")
+        if moves.setdefault(old, new) != new:
+            raise OperatorError(f"--peer {text}: that node also gets the address {moves[old]}")
+        if (new != old and new in members) or list(moves.values()).count(new) > 1:
+            raise OperatorError(f"--peer {text}: another node has the address {new}")
+    return {old: new for old, new in moves.items() if old not in (former, new)}
 
 
 def is_moving(identity: NodeIdentity, rings: Rings) -> bool:

@@ -7,7 +7,7 @@ from ipaddress import ip_address
 
 from atoll.config.settings import address_error
 from atoll.errors import OperatorError
-from atoll.world.own_address import is_own, main_addresses, resolve, source_towards
+from atoll.world.own_address import WILDCARDS, is_own, main_addresses, resolve, source_towards
 
 NODE_PORT = 6201
 FRONT_PORT = 8080
@@ -34,7 +34,7 @@ def node_address(text: str, seed: str = "") -> str:
     address = text if ":" in text.rpartition("]")[2] else f"{text}:{NODE_PORT}"
     if message := address_error(address):
         raise OperatorError(f"--address {message}")
-    if host_of(address) in ("0.0.0.0", "[::]") or not int(address.rpartition(":")[2]):  # noqa: S104
+    if host_of(address) in WILDCARDS or not int(address.rpartition(":")[2]):
         raise OperatorError(f"--address {address}: other nodes cannot connect to that address")
     if address == seed:
         raise OperatorError(

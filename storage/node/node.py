@@ -54,6 +54,7 @@ from storage.node.joining import (
 from storage.node.local_devices import LocalDevice, LocalDevices
 from storage.node.peers import LOOK_INTERVAL_S, REPORT, RINGS, SIZES, STANDING, VOLUME_PORT, Peers
 from storage.node.report import Ask, ask_nodes, ask_supervisor
+from storage.node.routes import read_routes
 from storage.placement.epochs import Epochs
 from storage.placement.node_file import NodeIdentity, read_node
 from storage.placement.rings import read_rings
@@ -232,8 +233,8 @@ async def open_node(
         await local.open_all(rings, config[SupervisorSettings].hang_s_max)
         tls = native_tls(with_node_certificate(config, data, world)[NodesSettings], world.clock)
         rpc, required = rpc or RpcSettings(), partial(_required, record, local)
-        checks = past, local.look_back, required
-        peers = Peers(world, cluster, identity, replicas, rpc, epochs, tls, *checks, secret)
+        checks, routes = (past, local.look_back, required), read_routes(world.disk, data)
+        peers = Peers(world, cluster, identity, replicas, rpc, epochs, tls, *checks, secret, routes)
         peers.follow(rings)
         followers = local.follow, peers.follow
         step_s = intervals.step_s

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Mapping, MutableMapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Any
 
 import trio
@@ -15,11 +16,13 @@ from atoll.cluster_secret import (
     Secret,
     Versions,
 )
+from atoll.errors import RefusedError
 from atoll.log import get_logger
 from atoll.ticking import note_activity, rest
 from atoll.world import World
 from ring import Device
 from storage.model.latency import Meter, PacketLoss, is_lossy
+from storage.node.duplicates import DUPLICATE, check_caller, check_self, check_server
 from storage.placement.epochs import Epochs
 from storage.placement.node_file import NodeIdentity, rpc_address
 from storage.placement.rings import Rings
@@ -104,10 +107,12 @@ class Peers:
             it.
         required: returns the names of the features without which a node is refused.
         secret: follows rotations; None for a command that is over in a moment.
+        routes: see `storage.node.routes`.
 
     Attributes:
         on_clock_change: is called when a node's clock turns out to differ from what was known,
             before its devices are used.
+        routes: those whose old address the rings still have.
     """
 
     def __init__(
@@ -123,7 +128,9 @@ class Peers:
         look_back: Callable[[], None] = lambda: None,
         required: Callable[[], frozenset[str]] = frozenset,
         secret: Secret | None = None,
+        routes: Mapping[str, str] | None = None,
     ) -> None:
+        self.routes = routes or {}
         self._required = required
         self._tls = tls
         self._past = past
@@ -145,7 +152,9 @@ class Peers:
         self.known: dict[str, Known] = {}
         self.on_clock_change: Callable[[], None] = lambda: None
         self.secret = secret or Versions.of(cluster).current
-        self.identity = Identity(self._hello, Derived(self.secret, handshake_key))
+        self.identity = Identity(
+            self._hello, Derived(self.secret, handshake_key), self._check_caller
+        )
 
     def _hello(self) -> Hello:
         return Hello(
@@ -154,12 +163,36 @@ class Peers:
             salt_fingerprint(bytes.fromhex(self._cluster.hash_salt)),
             {} if self._rings is None else self._rings.versions,
             required=self._required(),
+            number=self._node.number,
+            address=self._node.address,
         )
+
+    def _connected(self, address: str) -> Hello | None:
+        if address == self._node.address:
+            return self._hello()
+        known = self.known.get(address)
+        return known.peer.hello if known and known.peer.is_up else None
+
+    def _check_caller(self, hello: Hello) -> str:
+        rings = self._rings
+        return check_caller(rings, self._connected, hello.number, hello.address) if rings else ""
+
+    def _check_server(self, address: str, hello: Hello) -> str:
+        return check_server(self._rings, address, hello) if self._rings else ""
+
+    def refuse_duplicate(self) -> None:
+        """Raise RefusedError if another machine is known to have this node's place."""
+        if self._rings and (reason := check_self(self._rings, self._connected, self._node)):
+            raise RefusedError(reason)
+        for known in self.known.values():
+            if known.peer.refusal.startswith(DUPLICATE):
+                raise RefusedError(known.peer.refusal)
 
     def follow(self, rings: Rings) -> None:
         """Learn from the rings which devices and nodes there are; called again on each change."""
         self._rings = rings
         self._others = list(self._addresses())
+        self.routes = {old: new for old, new in self.routes.items() if old in self._others}
         for number, device in rings.devices.items():
             if not self._node.owns(device) and number not in self._replicas:
                 self._replicas[number] = AbsentReplica(number, "its node was not reached yet")
@@ -212,7 +245,9 @@ class Peers:
     async def _keep_in_touch(self, address: str, interval_s: float) -> None:
         """Keep the connections to a node open, and the replicas of its devices up to date."""
         with self._scopes[address]:
-            peer = Peer(self._world, self.identity, address, self._settings, tls=self._tls)
+            identity = replace(self.identity, check=partial(self._check_server, address))
+            target = self.routes.get(address, address)
+            peer = Peer(self._world, identity, target, self._settings, tls=self._tls)
             known = self.known[address] = Known(peer)
             try:
                 async with trio.open_nursery() as nursery:

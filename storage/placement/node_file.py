@@ -43,7 +43,8 @@ class NodeIdentity:
         """Tell whether a device of the rings belongs to this node."""
         if not self.address:
             return True
-        return rpc_address(device) == self.address or device.id in self.moved_devices
+        at = rpc_address(device)
+        return at == self.address or (at == self.former_address and device.id in self.moved_devices)
 
 
 ALONE = NodeIdentity("0" * 32)

@@ -16,6 +16,7 @@ from atoll.config import (
     MetricsSettings,
     ProcessSettings,
     ServerSettings,
+    SupervisorSettings,
 )
 from atoll.control.addresses import DASHBOARD, local_services
 from atoll.control.location import has_home
@@ -30,7 +31,7 @@ from atoll.large_pages import extend_heap
 from atoll.log import get_logger
 from atoll.node_tls import NodesSettings
 from atoll.roles import RoleContext
-from atoll.status import MEASURES
+from atoll.status import MEASURES, NOTES
 from atoll.ticking import is_idle
 from atoll.world import Listener, Stream, wall_s
 from atoll.world.direct import DirectDisk
@@ -64,8 +65,10 @@ from storage.node.key_delivery import delivery_handlers
 from storage.node.measures import latency_measures
 from storage.node.node import Node, node_handlers, open_node
 from storage.node.read_channels import ReadChannels, divert_read_channel
+from storage.node.readiness import Readiness
 from storage.node.report import ask_supervisor
 from storage.node.running import Running
+from storage.node.startup import NO_MAJORITY, catch_up
 from storage.placement.epochs import Epochs
 from storage.processes.doors import Doors
 from storage.processes.feature_duty import survey
@@ -131,7 +134,7 @@ async def main(context: RoleContext) -> None:
                 nursery.start_soon(native.run, doors.grants)
             for listener in node_listeners:
                 nursery.start_soon(_serve_nodes, context, node, listener, native)
-            await node.peers.meet_all()
+            await catch_up(node, config[SupervisorSettings].ready_deadline_s / 3, context.stopping)
             await nursery.start(serve_jobs, site, context.name)
             await nursery.start(doors.follow_site)
             await doors.provide_buckets()
@@ -257,6 +260,7 @@ class _Observer:
         name, started_s = f"{node.identity.node_id}-{context.index}", wall_s(context.world.clock)
         self._traffic = Traffic(name, started_s, trio.current_time())
         self._node = node
+        self._readiness = Readiness(node) if node.identity.address and not context.index else None
         self._epochs = node.epochs
         self._access_logs = access_logs
         self._served = served
@@ -292,7 +296,9 @@ class _Observer:
             self._shed[()] = self._admission.shed_count
             self._received[()] = self._received_bytes
             self._sent[()] = self._sent_bytes
+        is_cut_off = self._readiness is not None and not self._readiness.is_ready()
         return {
+            **({NOTES: [NO_MAJORITY]} if is_cut_off else {}),
             "requests": sum(self._answered.values()),
             "received_bytes": self._received_bytes,
             "sent_bytes": self._sent_bytes,

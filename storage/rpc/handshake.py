@@ -33,10 +33,12 @@ class Identity:
     Attributes:
         hello: called for each connection, because rings change.
         key: for proofs; see `hello.handshake_key`.
+        check: returns why a side that has proved the key is refused, or an empty string.
     """
 
     hello: Callable[[], Hello]
     key: bytes | Derived[bytes]
+    check: Callable[[Hello], str] | None = None
 
 
 class Handshake:
@@ -53,6 +55,7 @@ class Handshake:
 
     def __init__(self, wire: Wire, identity: Identity, random: Random, address: str) -> None:
         self._wire = wire
+        self._identity = identity
         key = identity.key
         self._keys: Derived[bytes] = Derived(key, bytes) if isinstance(key, bytes) else key
         self.trust = Trust(self._keys, b"", b"")
@@ -79,6 +82,7 @@ class Handshake:
         self.trust = Trust(self._keys, ours, theirs)
         await self._send(PROOF, self.trust.offer())
         await self._check_proof(self.trust.confirm)
+        await self._check_node(hello)
         self._wire.allow(message_bytes_max)
         return hello
 
@@ -96,6 +100,7 @@ class Handshake:
         await self._send(HELLO, data=ours)
         self.trust = Trust(self._keys, theirs, ours)
         proof = await self._check_proof(self.trust.answer)
+        await self._check_node(hello)
         self._wire.allow(message_bytes_max)
         await self._send(PROOF, proof)
         return hello
@@ -106,6 +111,12 @@ class Handshake:
         if difference:
             await self._refuse(difference)
         return hello
+
+    async def _check_node(self, hello: Hello) -> None:
+        check = self._identity.check
+        reason = "" if check is None else check(hello)
+        if reason:
+            await self._refuse(reason)
 
     async def _check_proof(self, verify: Callable[[object], bytes | None]) -> bytes | None:
         message = await self._hear(PROOF)

@@ -43,6 +43,8 @@ class Hello(NamedTuple):
         nonce: new for each connection.
         features: the names of those that it supports; see `storage.model.features`.
         required: the names of the active cluster features, which the other side must support.
+        number: that of its node; meaningful only with an address.
+        address: that of its node; empty if it has not joined yet, or runs 0.4.0 or older.
     """
 
     cluster_id: str
@@ -54,6 +56,8 @@ class Hello(NamedTuple):
     features: frozenset[str] = NAMES
     release: str = __version__
     required: frozenset[str] = frozenset()
+    number: int = 0
+    address: str = ""
 
 
 def announced_in(hello: Hello) -> Announcement:
@@ -74,8 +78,9 @@ def handshake_key(cluster_key: bytes) -> bytes:
 def pack_hello(hello: Hello) -> bytes:
     """Return a hello in its wire format."""
     appended = sorted(hello.features), hello.release, sorted(hello.required)
+    node = hello.number, hello.address
     packed: bytes = msgpack.packb(
-        (_MAGIC, hello.versions, *hello[:3], dict(hello.rings), hello.nonce, *appended)
+        (_MAGIC, hello.versions, *hello[:3], dict(hello.rings), hello.nonce, *appended, *node)
     )
     return packed
 
@@ -104,13 +109,18 @@ def unpack_hello(data: bytes) -> Hello:
         else:
             side = infer_announcement(FEATURES, is_misnumbered=len(fields) > 7)
         required = frozenset(map(str, fields[9] if len(fields) > 9 else ()))
+        number, address = (int(fields[10]), str(fields[11])) if len(fields) > 11 else (0, "")
     except (TypeError, ValueError, AttributeError, OverflowError) as error:
         raise ProtocolError("no hello") from error
     if not sound:
         raise ProtocolError("no hello")
     hello = Hello(cluster_id, node_id, fingerprint, known, tuple(versions), nonce)
     return hello._replace(
-        features=frozenset(side.features), release=side.release, required=required
+        features=frozenset(side.features),
+        release=side.release,
+        required=required,
+        number=number,
+        address=address,
     )
 
 

@@ -83,6 +83,16 @@ class Peer:
         """Why there is no connection; empty if there is one."""
         return "" if self.is_up else self._small.trouble or "not connected yet"
 
+    @property
+    def has_failed(self) -> bool:
+        """Whether the last connection, or attempt to connect, has failed."""
+        return bool(self._small.trouble) and not self.is_up
+
+    @property
+    def refusal(self) -> str:
+        """Why one side refused the last attempt to connect; empty if none did."""
+        return self._small.refusal
+
     async def run(self) -> None:
         """Keep the connections up until cancelled.
 
@@ -194,7 +204,7 @@ class _Link:
         self._wanted = trio.Event()
         self._changed = trio.Event()
         self._lost_at = trio.current_time()
-        self._refusal = ""
+        self.refusal = ""
         self.connection: Connection | None = None
         self.hello: Hello | None = None
         self.trouble = ""
@@ -216,8 +226,8 @@ class _Link:
             connection = self.connection
             if connection is not None and connection.is_open:
                 return connection
-            if self._refusal:
-                raise PeerRefusedError(address, self._refusal, by_peer=False)
+            if self.refusal:
+                raise PeerRefusedError(address, self.refusal, by_peer=False)
             patience = min(deadline, self._lost_at + self._settings.patience_s)
             if trio.current_time() >= patience:
                 reason = self.trouble or "no connection yet"
@@ -233,7 +243,7 @@ class _Link:
                 await self._wanted.wait()
                 connection = await self._connect()
                 self.connection, self.hello = connection, connection.hello
-                self.trouble = self._refusal = ""
+                self.trouble = self.refusal = ""
                 self._tell()
                 nursery.start_soon(self._carry, connection)
                 if self._is_lazy:
@@ -248,11 +258,11 @@ class _Link:
             try:
                 return await self._dial.connect()
             except PeerRefusedError as error:
-                self._refusal = error.reason
+                self.refusal = error.reason
                 self._note(str(error))
                 delay_s = self._settings.reconnect_s_max  # only an operator can solve this
             except (OSError, ProtocolError) as error:
-                self._refusal = ""
+                self.refusal = ""
                 self._note(str(error) or type(error).__name__)
             self._tell()
             await trio.sleep(delay_s * (0.5 + self._dial.world.random.random()))

@@ -27,6 +27,7 @@ FALLBACKS = {
     "healing": "storage/fleet/test_healing:guards_of_nodes",
     "volume-channels": "storage/volume/test_channels:an_older_node_gets_no_channel",
     "read-channels": "storage/node/test_native_cluster:an_older_node_gets_no_channel",
+    "node-moves": "storage/node/test_addresses:a_copy_of_an_older_node_is_refused",
     "exits": "compute/test_ec2_vpcs:routes_decide_the_way_out",
     "guest-samples": "compute/test_volume_swap:an_older_agent_is_neither_sampled_nor_asked_to_swap",
     "volume-swaps": "compute/test_volume_swap:an_older_agent_is_neither_sampled_nor_asked_to_swap",

@@ -1,0 +1,61 @@
+"""Detects two machines that claim to be the same node, as after a copy of its folder. Pure.
+
+Both would vote with the same devices, so two majorities would no longer have to overlap. The
+machine that the rings list keeps its place for as long as it answers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from storage.node.addresses import is_moving
+from storage.placement.node_file import NodeIdentity
+from storage.placement.rings import Rings
+from storage.rpc.hello import Hello
+
+DUPLICATE = "two machines claim to be the same node"
+"""The first words of a refusal. The refused node recognizes them, so they must not change."""
+
+Connected = Callable[[str], Hello | None]
+"""Given an address of the rings, returns the hello of the node there, if it is connected."""
+
+
+def check_caller(rings: Rings, connected: Connected, number: int, address: str) -> str:
+    """Return why the machine at an address must not act as the node with a number, or ""."""
+    if not address or address in rings.members:
+        return ""
+    hello = connected(listed) if (listed := _listed_address(rings, number)) else None
+    if hello is None or hello.address == address or (hello.address and hello.number != number):
+        return ""
+    original = hello.address or listed
+    return (
+        f"{DUPLICATE}: {address} has a copy of the data folder of {original}, which is running; "
+        "to add a node, run atoll node join with an empty data folder"
+    )
+
+
+def check_self(rings: Rings, connected: Connected, node: NodeIdentity) -> str:
+    """Return why this machine must not act as its node, or an empty string."""
+    if is_moving(node, rings):
+        return check_caller(rings, connected, node.number, node.address)
+    listed = _listed_address(rings, node.number)
+    if not (listed and node.address) or node.address in rings.members:
+        return ""
+    return (
+        f"{DUPLICATE}: {listed} has taken the place of {node.address}; "
+        "to use this machine again, run atoll node join with an empty data folder"
+    )
+
+
+def check_server(rings: Rings, address: str, hello: Hello) -> str:
+    """Return why a server is not the node that the rings list at an address, or "".
+
+    An outdated DNS answer or a mistaken route may lead to another node of the cluster.
+    """
+    if hello.address in ("", address) or rings.file.nodes.get(address) in (None, hello.number):
+        return ""
+    return f"the connection to {address} leads to another node, {hello.address}"
+
+
+def _listed_address(rings: Rings, number: int) -> str:
+    return next((at for at, listed in rings.file.nodes.items() if listed == number), "")
