@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Mapping, MutableMapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
@@ -245,7 +245,8 @@ class Peers:
     async def _keep_in_touch(self, address: str, interval_s: float) -> None:
         """Keep the connections to a node open, and the replicas of its devices up to date."""
         with self._scopes[address]:
-            identity = replace(self.identity, check=partial(self._check_server, address))
+            check = partial(self._check_server, address)
+            identity = Identity(self._hello, self.identity.key, check)
             target = self.routes.get(address, address)
             peer = Peer(self._world, identity, target, self._settings, tls=self._tls)
             known = self.known[address] = Known(peer)

@@ -190,6 +190,7 @@ HELLOS = st.builds(
     st.lists(st.integers(0, 9), max_size=3).map(tuple),
     st.binary(min_size=32, max_size=32),
     st.frozensets(st.text(max_size=3), max_size=3),
+    number=st.integers(0, 4095),
 )
 
 
@@ -209,6 +210,12 @@ def test_what_is_no_hello(hello: Hello, at: int, value: int) -> None:
             unpack_hello(one)
         except ProtocolError:
             pass
+
+
+def test_an_older_node_announces_no_address() -> None:
+    fields = msgpack.unpackb(pack_hello(HELLO._replace(nonce=bytes(32), number=2, address="a:1")))
+    assert fields[10:] == [2, "a:1"]
+    assert not unpack_hello(msgpack.packb(fields[:10])).address
 
 
 def test_an_older_node_announces_no_features() -> None:
