@@ -49,8 +49,8 @@ def place(size_bytes):
     return entry(msgpack.packb(Place(bytes(8), 0, len(image(size_bytes)), 0, size_bytes, SEAL)))
 
 
-def response(call, size_bytes=0, data=b"", is_inline=False):
-    head = struct.pack("<4I32x?95x8x", call, 0, 0, size_bytes or len(data), is_inline)
+def response(call, size_bytes=0, data=b"", is_inline=False, status=Status.READY):
+    head = struct.pack("<4I32x?95x8x", call, 0, status, size_bytes or len(data), is_inline)
     return head + data
 
 
@@ -199,6 +199,13 @@ def test_a_late_download_continues_with_the_same_pieces(fuzzer, scenario):
     assert counts[Status.END] + counts[Status.LATE] == len(TIMEOUTS)  # late before the first piece
     punctual = replay(fuzzer, [encode(scenario, (), SLOW_DISK)] * counts[Status.END])
     assert late.output[-1] == punctual.output[-1]  # the pieces' digest
+
+
+@pytest.mark.slow
+def test_another_node_cannot_declare_a_read_late(fuzzer):
+    """Python continues a late read, which is only right while its calls are still under way."""
+    scenario = REMOTE, 0, b"", SEND_LARGE + response(0, status=Status.LATE)
+    assert outcomes(replay(fuzzer, [encode(scenario)]))[REMOTE][Status.UNAVAILABLE] == 1
 
 
 @pytest.mark.slow

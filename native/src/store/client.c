@@ -81,7 +81,8 @@ static void complete(struct client *client, struct call *call, const struct wire
 
 static int is_valid(const struct wire_response *head)
 {
-    int is_decline = head->status >= STORE_ABSENT && head->status < STORE_STATUS_COUNT;
+    /* Only our own timer makes a read late: store_continue relies on its calls still being under way. */
+    int is_decline = head->status >= STORE_ABSENT && head->status < STORE_STATUS_COUNT && head->status != STORE_LATE;
     return wire_is_intact(head, sizeof *head) && head->call < CALLS_MAX && head->size <= WIRE_DATA_BYTES_MAX &&
            (head->status == STORE_READY || is_decline);
 }
