@@ -1,5 +1,10 @@
-"""With their default settings and an IAM user's key, real clients read natively."""
+"""With their default settings and an IAM user's key, real clients read natively.
 
+The index is locked in memory. Reads from a cold one are left to Python's threads by design, and
+some virtual machines evict their page cache all the time.
+"""
+
+import mmap
 import shutil
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -17,6 +22,7 @@ from tests.tiers import needs
 
 pytestmark = pytest.mark.long
 NATIVE_SHARE_MIN = 0.95
+MAP_LOCKED = 0x2000
 FILES = {
     f"folder {number % 7}/ü+{number}": distinct_bytes((100, 4096, 70_000)[number % 3], number)
     for number in range(1000)
@@ -45,7 +51,7 @@ for statement in sys.argv[2:]:
 
 
 @pytest.fixture(scope="module", params=["one node", "one node, TLS"])
-@needs("process")
+@needs("process", "root")
 def store(request, tmp_path_factory):
     with running_store(tmp_path_factory.mktemp("clients"), request.param) as store:
         for bucket in ("files", "tables"):
@@ -53,7 +59,12 @@ def store(request, tmp_path_factory):
         with ThreadPoolExecutor(4) as pool:
             put = partial(store.s3.put_object, Bucket="files")
             list(pool.map(lambda name: put(Key=name, Body=FILES[name]), FILES))
-        yield store
+        [index] = store.cloud.folder.root.glob("devices/*/**/data.mdb")
+        with (
+            index.open("rb") as file,
+            mmap.mmap(file.fileno(), 0, mmap.MAP_SHARED | MAP_LOCKED, mmap.PROT_READ),
+        ):
+            yield store
 
 
 def by_boto3(bench):
