@@ -136,17 +136,24 @@ def check_fleet(fleet: Mapping[str, Any], clock_drift_s_max: float) -> Iterator[
         yield from _check_device(device)
     for check, sentence in fleet.get("slow", ()):
         yield _warning(check, sentence)
-    if fleet.get("rings", {}).get("is_adding_replicas"):  # filled devices get their votes later
+    yield from check_rings(fleet.get("rings", {}))
+    if obstacle := fleet.get("weights_obstacle"):
+        yield _warning("weights", obstacle)
+
+
+def check_rings(rings: Mapping[str, Any]) -> Iterator[Reason]:
+    """Yield what is wrong with the rings and their changes."""
+    if rings.get("is_adding_replicas"):  # filled devices get their votes later
         message = "replicas are still being added, and do not yet protect against a node's failure"
         yield _warning("adding_replicas", message)
-    for entry in fleet.get("rings", {}).get("critical_nodes", ()):
+    for entry in rings.get("critical_nodes", ()):
         message = (
             "{ring} does not survive the loss of node {node}; data moves by itself if the other "
             "nodes have their own zones, and {devices_needed} or more devices each"
         )
         yield _warning("dispersion", message.format_map(entry))
-    if obstacle := fleet.get("weights_obstacle"):
-        yield _warning("weights", obstacle)
+    if rings.get("queue") and rings["stage"] == "rest" and rings["waiting"]:
+        yield _warning("change_on_hold", rings["waiting"])
 
 
 def _cause_of_silence(node: Mapping[str, Any]) -> str:

@@ -11,6 +11,7 @@ from ring import RingInputError
 from storage.device.space import DeviceSpace
 from storage.fleet import mover, queue_duty
 from storage.fleet.devices import Place, add_device, change_class, device_like, prepare_device
+from storage.fleet.health import check_rings
 from storage.fleet.removal import cancel_change, plan_removal
 from storage.fleet.status import rings_lines
 from storage.model.features import CHANGE_QUEUE
@@ -95,6 +96,15 @@ def test_a_queued_change_does_not_undo_a_repair_or_a_removal():
 def test_the_status_lists_the_queue():
     rings = {"epoch": 3, "stage": "rest", "waiting": "why", "queue": [DRAIN.title]}
     assert rings_lines(rings) == ["rings of epoch 3, why", "  queued: drain device 1"]
+
+
+@pytest.mark.parametrize(
+    ("stage", "waiting", "checks"),
+    [("rest", "why", ["change_on_hold"]), ("rest", "", []), ("filling", "why", [])],
+)
+def test_health_warns_of_a_change_that_cannot_start(stage, waiting, checks):
+    rings = {"stage": stage, "waiting": waiting, "queue": [DRAIN.title]}
+    assert [reason.check for reason in check_rings(rings)] == checks
 
 
 @pytest.fixture
