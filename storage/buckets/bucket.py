@@ -9,7 +9,7 @@ from typing import Final, Protocol
 from atoll.aws.s3_client import ListedObject, RemoteS3Error, Strings, error_of, read_page
 from atoll.aws.xml import Element, XmlError, parse
 from atoll.http.client import HttpAnswer, HttpFailedError
-from storage.s3.bucket_details import MAJORITY
+from storage.s3.bucket_details import DETAILS, MAJORITY
 from storage.s3.errors import ERRORS
 
 _SENDER: Final = "the store"
@@ -74,7 +74,8 @@ class Bucket:
         following: Strings = {"key-marker": after}
         while following:
             query = {"versions": "", "encoding-type": "url", "prefix": prefix, **following}
-            page = read_page(root_of(await self.request("GET", query=query), "ListVersionsResult"))
+            answer = await self.request("GET", query=query, headers={DETAILS: "true"})
+            page = read_page(root_of(answer, "ListVersionsResult"))
             for version in page.objects:
                 yield version
             following = page.following

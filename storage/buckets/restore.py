@@ -30,8 +30,6 @@ from storage.s3 import bucket_details as details
 
 BATCH_SIZE: Final = 1000
 AT_ONCE: Final = 8
-DEFERRED_MAX: Final = 10_000
-"""How many of Swift's large objects wait for the other objects, which may be their segments."""
 _CHANGED: Final = "It was written during the restore."
 _UNFINISHED: Final = "It is listed as deleted, but that deletion has not finished."
 _FATAL: Final = frozenset(
@@ -112,18 +110,49 @@ class Restore:
     ) -> None:
         """Restore the objects after a key, and report each. On cancel: repeat it.
 
-        A preview reports them in order. Otherwise Swift's large objects come last.
+        A preview reports them in order. Otherwise Swift's large objects and symlinks come last,
+        because their copies read the current segments and targets.
 
         Raises:
             RemoteS3Error: the store is unavailable, or would refuse the other objects too. It is
                 a `StoppedError` if the request was for an object. What was done is reported first.
             NotVersionedError: versioning is not enabled.
-            OperatorError: a node of an older release has answered.
+            OperatorError: a node of an older release has answered, or versions were removed.
         """
-        batches = self._batches(after) if is_preview else self._segments_first(after)
-        async with aclosing(batches):
+        if is_preview:
+            await self._run_pass(lambda _: True, report, after, is_preview=True)
+            return
+        _, deferred = await self._run_pass(lambda one: not _is_reference(one), report, after)
+        if not deferred:
+            return
+        handled, _ = await self._run_pass(_is_reference, report, after)
+        if handled < deferred:
+            raise OperatorError("versions were removed during the restore; repeat it")
+
+        def report_changed(outcome: Outcome) -> None:
+            if outcome.reason == _CHANGED:
+                report(outcome)
+
+        if handled > 1:  # one may have been copied before another to which it refers
+            await self._run_pass(_is_reference, report_changed, after, is_preview=True)
+
+    async def _run_pass(
+        self,
+        selects: Callable[[History], bool],
+        report: Callable[[Outcome], None],
+        after: str,
+        *,
+        is_preview: bool = False,
+    ) -> tuple[int, int]:
+        """List the bucket once; return how many objects were selected, and how many were not."""
+        selected = others = 0
+        async with aclosing(self._batches(after)) as batches:
             async for batch in batches:
-                await self._run_batch(batch, report, is_preview)
+                histories = list(filter(selects, batch))
+                await self._run_batch(histories, report, is_preview)
+                selected += len(histories)
+                others += len(batch) - len(histories)
+        return selected, others
 
     async def _run_batch(
         self, batch: list[History], report: Callable[[Outcome], None], is_preview: bool
@@ -152,30 +181,6 @@ class Restore:
                     batch.append(History(version))
                 batch[-1].add(version, self.time_ms)
         yield batch
-
-    async def _segments_first(self, after: str) -> AsyncGenerator[list[History]]:
-        """Yield batches with the large objects last, because a copy reads the current segments."""
-        deferred: list[History] = []
-        async with aclosing(self._batches(after)) as batches:
-            async for batch in batches:
-                deferred += filter(_needs_segments, batch)
-                yield [history for history in batch if not _needs_segments(history)]
-                if len(deferred) >= DEFERRED_MAX:
-                    yield await gather(self._list_again, deferred, AT_ONCE)
-                    deferred = []
-        if deferred:
-            yield await gather(self._list_again, deferred, AT_ONCE)
-
-    async def _list_again(self, stale: History) -> History:
-        """Refresh a history: the size and ETag of a dynamic large object follow its segments."""
-        history = None
-        async with aclosing(self.bucket.versions(stale.current.key)) as versions:
-            async for version in versions:
-                if version.key != stale.current.key:
-                    break
-                history = history or History(version)
-                history.add(version, self.time_ms)
-        return history or stale
 
     async def _try(self, expiry: Expiry, is_preview: bool, history: History) -> Outcome:
         try:
@@ -233,5 +238,8 @@ class Restore:
         await restore_version(self.bucket, then, current, archives)
 
 
-def _needs_segments(history: History) -> bool:
-    return bool(history.action is Action.RESTORE and history.then and has_segments(history.then))
+def _is_reference(history: History) -> bool:
+    """Return whether the version to restore has its data in other objects."""
+    if history.action is not Action.RESTORE or (then := history.then) is None:
+        return False
+    return has_segments(then) or then.element.value(details.IS_REFERENCE) == "true"

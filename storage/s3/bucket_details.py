@@ -1,4 +1,4 @@
-"""Headers that `atoll bucket` needs and S3 lacks. Responses have them only on request."""
+"""Details that `atoll bucket` needs and S3 lacks. Responses have them only on request."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from storage.s3.lifecycle.expiration import LIFECYCLE
 from storage.s3.request import Request
 
 DETAILS: Final = "x-atoll-details"
-"""In a request: asks for the other headers."""
+"""In a request: asks for the other details."""
 MAJORITY: Final = "x-atoll-majority"
 """In a request: asks for 503 instead of a stale answer, whatever the storage policy allows."""
 OBJECTS: Final = "x-atoll-objects"
@@ -21,6 +21,8 @@ NOW_MS: Final = "x-atoll-now-ms"
 VERSIONING_CHANGED_MS: Final = "x-atoll-versioning-changed-ms"
 LIFECYCLE_CHANGED_MS: Final = "x-atoll-lifecycle-changed-ms"
 LIFECYCLE_DAY_S: Final = "x-atoll-lifecycle-day-s"
+IS_REFERENCE: Final = "IsReference"
+"""In a listing of versions: an element that marks symlinks and dynamic large objects."""
 
 
 async def usage_headers(engine: Engine, request: Request) -> list[Header]:

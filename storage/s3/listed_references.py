@@ -32,8 +32,12 @@ class ListedReferences:
         self._engine = engine
         self._empty: set[int] = set()
 
-    async def resolve(self, bucket: ContainerRecord, page: list[E], access: Access) -> None:
-        """Update a page in place. A reference that the reader cannot follow keeps size 0."""
+    async def resolve(self, bucket: ContainerRecord, page: list[E], access: Access) -> list[E]:
+        """Update a page in place, and return its references.
+
+        A reference that the reader cannot follow keeps size 0.
+        """
+        references: list[E] = []
         candidates = {
             index: key
             for index, entry in enumerate(page)
@@ -42,21 +46,27 @@ class ListedReferences:
         }
 
         async def update(index: int) -> None:
-            page[index] = await self._resolved(bucket, page[index], candidates[index], access)
+            if entry := await self._resolved(bucket, page[index], candidates[index], access):
+                page[index] = entry
+                references.append(entry)
 
         if candidates:
             await work_off(candidates, update, LOOKUPS_MAX)
+        return references
 
-    async def _resolved(self, bucket: ContainerRecord, entry: E, key: int, access: Access) -> E:
+    async def _resolved(
+        self, bucket: ContainerRecord, entry: E, key: int, access: Access
+    ) -> E | None:
+        """Return an entry with the size and ETag of its data; None if it is no reference."""
         record = await self._engine.object(bucket, entry.name, _version_of(entry))
         if record is None or entry.row is None:
-            return entry
+            return None
         if not (is_link(record) or is_dynamic(record)):
             if len(self._empty) >= EMPTY_ROWS_KNOWN_MAX:
                 self._empty.clear()
             if record.changed == entry.row.timestamp:  # a row can arrive before its record
                 self._empty.add(key)
-            return entry
+            return None
         try:
             record = (await content_of(self._engine, bucket, record, access)).record
         except (S3Error, BrokenReferenceError):

@@ -1,9 +1,10 @@
-"""A restore of Swift's large objects, whose data is in other objects."""
+"""A restore of Swift's large objects and symlinks, whose data is in other objects."""
 
 import json
 
 import pytest
 
+from atoll.errors import OperatorError
 from storage.buckets import restore as restore_module
 from storage.buckets.keep_deleted import keep_deleted
 from tests.storage.buckets.test_restore import contents, now_ms, restore, write
@@ -44,8 +45,38 @@ async def test_an_unreadable_version_does_not_stop_the_restore(bucket, time_ms, 
     assert await restore(bucket, time_ms) == {"big": "skip", "huge": "skip", "z": "restore"}
 
 
-async def test_only_a_limited_number_wait(bucket, time_ms, monkeypatch, autojump_clock):
-    monkeypatch.setattr(restore_module, "BATCH_SIZE", 1)
-    monkeypatch.setattr(restore_module, "DEFERRED_MAX", 2)
-    await write(bucket, big=None, huge=None, z=None)
-    assert list(await restore(bucket, time_ms)) == ["big", "huge", "z"]
+async def link(swift, name, target):
+    headers = {"x-symlink-target": f"photos/{target}"}
+    await swift.request("PUT", f"/v1/AUTH_test/photos/{name}", headers, b"")
+
+
+@pytest.mark.parametrize("target", [None, "wrong"])
+async def test_targets_are_restored_first(bucket, client, swift, time_ms, target, autojump_clock):
+    await link(swift, "a", "z")
+    time_ms, expected = await now_ms(bucket), await contents(client)
+    await write(bucket, a=None, z=target)
+    assert await restore(bucket, time_ms) == {"a": "restore", "z": "restore"}
+    assert await contents(client) == expected
+
+
+async def test_a_chain_asks_for_another_run(bucket, client, swift, time_ms, autojump_clock):
+    await link(swift, "a", "big")
+    time_ms, expected = await now_ms(bucket), await contents(client)
+    await write(bucket, a=None, big="wrong")
+    assert await restore(bucket, time_ms) == {"a": "skip", "big": "restore"}
+    assert await restore(bucket, time_ms) == {"a": "restore"}
+    assert await contents(client) == expected
+
+
+async def test_a_version_that_is_removed_before_its_turn_is_noticed(
+    bucket, time_ms, monkeypatch, autojump_clock
+):
+    [version] = [one async for one in bucket.versions("big")]
+    await write(bucket, big=None, z=None)
+
+    async def remove(*_):
+        await bucket.request("DELETE", "big", {"versionId": version.version_id})
+
+    monkeypatch.setattr(restore_module, "restore_version", remove)
+    with pytest.raises(OperatorError, match="were removed during the restore"):
+        await restore(bucket, time_ms)
