@@ -154,7 +154,8 @@ class NativeReads:
         """Wait for a disk for as long as it takes. The read has its own deadline."""
         replica = self._node.replicas.get(number)
         timed = (replica.read_timer.run,) if isinstance(replica, LocalReplica) else ()
-        with suppress(RuntimeError):  # no thread can be started; C soon declines the read
+        # Without a thread, C soon declines the read. Within a body, it waits for the disk itself.
+        with suppress(RuntimeError):
             await self._threads.run_apart(*timed, self._reader.fetch, payload)
         self._reader.end_fetch(payload)
 
