@@ -21,9 +21,10 @@ from storage.buckets.versions import (
     NotRestoredError,
     NotVersionedError,
     add_delete_marker,
-    has_segments,
     is_copy,
+    is_reference,
     is_stored,
+    refers_to_itself,
     restore_version,
 )
 from storage.s3 import bucket_details as details
@@ -52,12 +53,14 @@ class Outcome(NamedTuple):
     Attributes:
         size_bytes: the size of the copy.
         reason: why it was skipped.
+        is_reference: whether it depends on other objects, so that a preview may be wrong.
     """
 
     key: str
     action: Action
     size_bytes: int = 0
     reason: str = ""
+    is_reference: bool = False
 
 
 async def read_expiry(bucket: Bucket) -> Expiry:
@@ -117,42 +120,36 @@ class Restore:
             RemoteS3Error: the store is unavailable, or would refuse the other objects too. It is
                 a `StoppedError` if the request was for an object. What was done is reported first.
             NotVersionedError: versioning is not enabled.
-            OperatorError: a node of an older release has answered, or versions were removed.
+            OperatorError: a node of an older release has answered, or a reference has changed.
         """
-        if is_preview:
-            await self._run_pass(lambda _: True, report, after, is_preview=True)
-            return
-        _, deferred = await self._run_pass(lambda one: not _is_reference(one), report, after)
-        if not deferred:
-            return
-        handled, _ = await self._run_pass(_is_reference, report, after)
-        if handled < deferred:
-            raise OperatorError("versions were removed during the restore; repeat it")
-
-        def report_changed(outcome: Outcome) -> None:
-            if outcome.reason == _CHANGED:
-                report(outcome)
-
-        if handled > 1:  # one may have been copied before another to which it refers
-            await self._run_pass(_is_reference, report_changed, after, is_preview=True)
-
-    async def _run_pass(
-        self,
-        selects: Callable[[History], bool],
-        report: Callable[[Outcome], None],
-        after: str,
-        *,
-        is_preview: bool = False,
-    ) -> tuple[int, int]:
-        """List the bucket once; return how many objects were selected, and how many were not."""
-        selected = others = 0
+        deferred = 0
         async with aclosing(self._batches(after)) as batches:
             async for batch in batches:
-                histories = list(filter(selects, batch))
-                await self._run_batch(histories, report, is_preview)
-                selected += len(histories)
-                others += len(batch) - len(histories)
-        return selected, others
+                due = [history for history in batch if is_preview or not _is_reference(history)]
+                deferred += len(batch) - len(due)
+                await self._run_batch(due, report, is_preview)
+        if deferred:
+            count, digest = await self._visit_references(after, report)
+            # One may have expired meanwhile, or have been copied before another that it refers to.
+            _, digest_now = await self._visit_references(after)
+            if count < deferred or digest != digest_now:
+                raise OperatorError("a symlink or large object changed during the restore")
+
+    async def _visit_references(
+        self, after: str, report: Callable[[Outcome], None] | None = None
+    ) -> tuple[int, int]:
+        """Return their number and a digest of their listed content; with `report`, restore them."""
+        count = digest = 0
+        async with aclosing(self._batches(after)) as batches:
+            async for batch in batches:
+                references = list(filter(_is_reference, batch))
+                count += len(references)
+                for history in references:
+                    if (then := history.then) and is_reference(then) and not refers_to_itself(then):
+                        digest = hash((digest, then.key, then.etag))
+                if report and references:
+                    await self._run_batch(references, report, is_preview=False)
+        return count, digest
 
     async def _run_batch(
         self, batch: list[History], report: Callable[[Outcome], None], is_preview: bool
@@ -199,7 +196,7 @@ class Restore:
         if not self.is_best_effort and (gap := expiry.gap_in(history, self.time_ms)):
             raise NotRestoredError(gap)
         if history.successor is None or await self._is_as_before(history, current):
-            return Outcome(current.key, Action.NONE)
+            return Outcome(current.key, Action.NONE, is_reference=_is_reference(history))
         if current.modified_ms > self.started_ms:
             raise NotRestoredError(_CHANGED)
         try:
@@ -239,7 +236,7 @@ class Restore:
 
 
 def _is_reference(history: History) -> bool:
-    """Return whether the version to restore has its data in other objects."""
-    if history.action is not Action.RESTORE or (then := history.then) is None:
+    """Return whether the version to restore, or the current one, has its data in other objects."""
+    if history.action is not Action.RESTORE or history.then is None:
         return False
-    return has_segments(then) or then.element.value(details.IS_REFERENCE) == "true"
+    return is_reference(history.then) or is_reference(history.current)

@@ -83,7 +83,8 @@ class _Tally:
         self.counts[outcome.action] += 1
         self.size_bytes += outcome.size_bytes
         total = self.counts.total()
-        if self.counts[Action.NONE] == total:
+        is_unchanged = outcome.action is Action.NONE and not outcome.is_reference
+        if is_unchanged and total == self.unchanged_at_start + 1:
             self.unchanged_up_to, self.unchanged_at_start = outcome.key, total
         if self.counts[outcome.action] <= self._lines_max.get(outcome.action, 0):
             click.echo(printable(f"{outcome.action:8} {outcome.key}  {outcome.reason}".rstrip()))

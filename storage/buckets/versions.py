@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Collection, Sequence
-from contextlib import suppress
+from collections.abc import AsyncGenerator, Collection, Sequence
+from contextlib import aclosing, suppress
 from typing import Final, NamedTuple
 from urllib.parse import quote, urlencode
 
@@ -18,6 +18,7 @@ from storage.buckets.bucket import Bucket, root_of
 from storage.model.dates import http_date
 from storage.model.timestamp import at_milliseconds
 from storage.s3.attributes.etags import LARGE_SUFFIX
+from storage.s3.bucket_details import REFERENCE, TO_ITSELF
 
 COPY_SIZE_BYTES_MAX: Final = 5 * 2**30
 COMPARED_SIZE_BYTES: Final = 4 * 2**20
@@ -61,6 +62,24 @@ class _Description(NamedTuple):
         return "-" not in self.headers["etag"] and self.headers.get(_ENCRYPTION) != "aws:kms"
 
 
+async def deleted_keys(bucket: Bucket, prefix: str) -> AsyncGenerator[str]:
+    """Yield the keys to `undelete`. References come last, because they may need the others."""
+    for wants_references in False, True:
+        key, is_pending, has_others = "", False, False
+        async with aclosing(bucket.consistent().versions(prefix)) as listing:
+            async for version in listing:
+                if version.key != key:
+                    key, is_pending = version.key, version.is_delete_marker
+                elif is_pending and not version.is_delete_marker:  # a marker alone has nothing left
+                    is_pending = False
+                    if is_reference(version) == wants_references:
+                        yield key
+                    else:
+                        has_others = True
+        if not has_others:
+            return
+
+
 async def undelete(bucket: Bucket, key: str) -> None:
     """Restore the newest version of a deleted object. On cancel: repeat it.
 
@@ -99,11 +118,13 @@ async def restore_version(
 
     Raises:
         NotRestoredError: the version needs a customer's key, its metadata cannot be copied, or
-            its segments are gone.
+            its segments are gone or include the current version.
         NotVersionedError: versioning was suspended meanwhile.
     """
     if has_segments(version) and not version.size_bytes:  # its copy would be an empty object
         raise NotRestoredError("It is a Swift large object whose segments are gone.")
+    if refers_to_itself(version) and current.size_bytes and not refers_to_itself(current):
+        raise NotRestoredError("It is a Swift large object that would contain its current version.")
     description = await _describe(bucket, version)
     headers = description.select(_ENCRYPTION, "x-amz-website-redirect-location")
     if (storage_class := version.element.value("StorageClass")) and storage_class not in archives:
@@ -121,6 +142,16 @@ async def restore_version(
 def has_segments(version: ListedObject) -> bool:
     """Return whether a version is one of Swift's large objects, whose data is in other objects."""
     return version.etag.endswith(LARGE_SUFFIX)
+
+
+def is_reference(version: ListedObject) -> bool:
+    """Return whether a version is one of Swift's large objects or symlinks."""
+    return has_segments(version) or bool(version.element.value(REFERENCE))
+
+
+def refers_to_itself(version: ListedObject) -> bool:
+    """Return whether a version is a dynamic large object whose name has its segments' prefix."""
+    return version.element.value(REFERENCE) == TO_ITSELF
 
 
 async def add_delete_marker(bucket: Bucket, current: ListedObject) -> None:
@@ -150,6 +181,8 @@ async def is_stored(bucket: Bucket, marker: ListedObject) -> bool:
 async def is_copy(bucket: Bucket, version: ListedObject, current: ListedObject) -> bool:
     """Return whether the current version has an older one's content, metadata, tags and ACL."""
     if current.is_delete_marker or current.size_bytes != version.size_bytes:
+        return False
+    if is_reference(current) and not is_reference(version):  # its target may be about to change
         return False
     try:
         old, new = await _describe(bucket, version), await _describe(bucket, current)

@@ -66,6 +66,12 @@ def is_dynamic(record: ObjectRecord) -> bool:
     return OBJECT_MANIFEST in record.system and not is_static(record)
 
 
+def is_own_segment(record: ObjectRecord) -> bool:
+    """Tell whether a dynamic large object's name has the prefix of its segments."""
+    path = f"{record.container}/{record.name}"
+    return is_dynamic(record) and path.startswith(unquote(record.system[OBJECT_MANIFEST]))
+
+
 def link_of(record: ObjectRecord) -> Link:
     """Return the target of a link."""
     container, _, name = unquote(record.system[TARGET]).partition("/")

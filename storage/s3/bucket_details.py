@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
+from atoll.aws.xml import element
+from storage.model.link import is_own_segment
+from storage.model.object import ObjectRecord
 from storage.model.timestamp import ZERO, milliseconds
 from storage.proxy.engine import Engine
 from storage.s3.configuration import POINTER
@@ -21,8 +24,10 @@ NOW_MS: Final = "x-atoll-now-ms"
 VERSIONING_CHANGED_MS: Final = "x-atoll-versioning-changed-ms"
 LIFECYCLE_CHANGED_MS: Final = "x-atoll-lifecycle-changed-ms"
 LIFECYCLE_DAY_S: Final = "x-atoll-lifecycle-day-s"
-IS_REFERENCE: Final = "IsReference"
+REFERENCE: Final = "Reference"
 """In a listing of versions: an element that marks symlinks and dynamic large objects."""
+TO_ITSELF: Final = "itself"
+"""Its value if whatever has the object's name counts as one of the segments."""
 
 
 async def usage_headers(engine: Engine, request: Request) -> list[Header]:
@@ -48,6 +53,11 @@ def history_headers(engine: Engine, request: Request, day_s: float) -> list[Head
             LIFECYCLE_DAY_S: day_s,
         }
     )
+
+
+def reference_mark(record: ObjectRecord) -> str:
+    """Return the element `REFERENCE` for a symlink or dynamic large object."""
+    return element(REFERENCE, TO_ITSELF if is_own_segment(record) else "others")
 
 
 def _headers(numbers: dict[str, float]) -> list[Header]:

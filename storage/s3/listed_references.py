@@ -12,6 +12,7 @@ from storage.duties.worker_pool import work_off
 from storage.model.container import ContainerRecord
 from storage.model.link import is_dynamic, is_link
 from storage.model.listing import Entry
+from storage.model.object import ObjectRecord
 from storage.model.version_rows import VersionEntry
 from storage.proxy.content.access import Access, BrokenReferenceError
 from storage.proxy.content.reading import content_of
@@ -32,12 +33,14 @@ class ListedReferences:
         self._engine = engine
         self._empty: set[int] = set()
 
-    async def resolve(self, bucket: ContainerRecord, page: list[E], access: Access) -> list[E]:
-        """Update a page in place, and return its references.
+    async def resolve(
+        self, bucket: ContainerRecord, page: list[E], access: Access
+    ) -> list[tuple[E, ObjectRecord]]:
+        """Update a page in place; return its references, each with its record.
 
         A reference that the reader cannot follow keeps size 0.
         """
-        references: list[E] = []
+        references: list[tuple[E, ObjectRecord]] = []
         candidates = {
             index: key
             for index, entry in enumerate(page)
@@ -46,27 +49,30 @@ class ListedReferences:
         }
 
         async def update(index: int) -> None:
-            if entry := await self._resolved(bucket, page[index], candidates[index], access):
-                page[index] = entry
-                references.append(entry)
+            if record := await self._reference(bucket, page[index], candidates[index]):
+                page[index] = await self._resolved(bucket, page[index], record, access)
+                references.append((page[index], record))
 
         if candidates:
             await work_off(candidates, update, LOOKUPS_MAX)
         return references
 
-    async def _resolved(
-        self, bucket: ContainerRecord, entry: E, key: int, access: Access
-    ) -> E | None:
-        """Return an entry with the size and ETag of its data; None if it is no reference."""
+    async def _reference(self, bucket: ContainerRecord, entry: E, key: int) -> ObjectRecord | None:
+        """Return an entry's record if that is a reference."""
         record = await self._engine.object(bucket, entry.name, _version_of(entry))
-        if record is None or entry.row is None:
-            return None
-        if not (is_link(record) or is_dynamic(record)):
-            if len(self._empty) >= EMPTY_ROWS_KNOWN_MAX:
-                self._empty.clear()
-            if record.changed == entry.row.timestamp:  # a row can arrive before its record
-                self._empty.add(key)
-            return None
+        if record is None or is_link(record) or is_dynamic(record):
+            return record
+        if len(self._empty) >= EMPTY_ROWS_KNOWN_MAX:
+            self._empty.clear()
+        if entry.row and record.changed == entry.row.timestamp:  # a row can precede its record
+            self._empty.add(key)
+        return None
+
+    async def _resolved(
+        self, bucket: ContainerRecord, entry: E, record: ObjectRecord, access: Access
+    ) -> E:
+        if entry.row is None:
+            return entry
         try:
             record = (await content_of(self._engine, bucket, record, access)).record
         except (S3Error, BrokenReferenceError):

@@ -28,7 +28,7 @@ from storage.s3.attributes.archives import ARCHIVES, RESTORED_STATUS
 from storage.s3.attributes.etags import s3_etag
 from storage.s3.attributes.new import STANDARD
 from storage.s3.attributes.versions import parse_version_id
-from storage.s3.bucket_details import DETAILS, IS_REFERENCE
+from storage.s3.bucket_details import DETAILS, reference_mark
 from storage.s3.errors import S3Error
 from storage.s3.listed_metadata import describe_page, wants_metadata
 from storage.s3.listed_references import ListedReferences
@@ -207,7 +207,7 @@ class Listings:
         last = entries[-1] if more else None
         entries, details = await describe_page(self._services, request, entries)
         if references and request.header(DETAILS.encode()):
-            marks = {(one.name, one.version): element(IS_REFERENCE, "true") for one in references}
+            marks = {(one.name, one.version): reference_mark(record) for one, record in references}
             details = [
                 details[number] + marks.get((entry.name, entry.version), "")
                 for number, entry in enumerate(entries)

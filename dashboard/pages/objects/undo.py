@@ -119,14 +119,10 @@ async def restore_selected(context: PageContext) -> View | str:
 
 
 async def _restore_folder(context: PageContext, folder: str) -> int:
-    restored, key, is_pending = 0, "", False
-    async with aclosing(_bucket(context).consistent().versions(folder)) as listing:
-        async for version in listing:
-            if version.key != key:
-                key, is_pending = version.key, version.is_delete_marker
-            elif is_pending and not version.is_delete_marker:  # a marker alone has nothing left
-                is_pending = False
-                restored += await _restore_object(context, key)
+    restored = 0
+    async with aclosing(versions.deleted_keys(_bucket(context), folder)) as keys:
+        async for key in keys:
+            restored += await _restore_object(context, key)
     return restored
 
 

@@ -7,6 +7,8 @@ import pytest
 from atoll.errors import OperatorError
 from storage.buckets import restore as restore_module
 from storage.buckets.keep_deleted import keep_deleted
+from storage.buckets.restore_command import _exact, restore_bucket
+from storage.buckets.versions import deleted_keys, undelete
 from tests.storage.buckets.test_restore import contents, now_ms, restore, write
 from tests.storage.s3.encryption import test_s3_encryption_doors as doors
 
@@ -45,6 +47,14 @@ async def test_an_unreadable_version_does_not_stop_the_restore(bucket, time_ms, 
     assert await restore(bucket, time_ms) == {"big": "skip", "huge": "skip", "z": "restore"}
 
 
+async def test_a_folder_is_undeleted_with_segments_first(bucket, client, time_ms, autojump_clock):
+    expected = await contents(client)
+    await write(bucket, big=None, s2=None)
+    async for key in deleted_keys(bucket, ""):
+        await undelete(bucket, key)
+    assert await contents(client) == expected
+
+
 async def link(swift, name, target):
     headers = {"x-symlink-target": f"photos/{target}"}
     await swift.request("PUT", f"/v1/AUTH_test/photos/{name}", headers, b"")
@@ -63,8 +73,46 @@ async def test_a_chain_asks_for_another_run(bucket, client, swift, time_ms, auto
     await link(swift, "a", "big")
     time_ms, expected = await now_ms(bucket), await contents(client)
     await write(bucket, a=None, big="wrong")
-    assert await restore(bucket, time_ms) == {"a": "skip", "big": "restore"}
+    with pytest.raises(OperatorError, match="changed during the restore"):
+        await restore(bucket, time_ms)
     assert await restore(bucket, time_ms) == {"a": "restore"}
+    assert await contents(client) == expected
+
+
+async def test_a_link_is_no_copy_of_the_object_that_it_replaced(
+    bucket, client, swift, autojump_clock
+):
+    await keep_deleted(bucket, 7)
+    await write(bucket, a="moved")
+    time_ms = await now_ms(bucket)
+    await write(bucket, z="moved")
+    await link(swift, "a", "z")
+    assert await restore(bucket, time_ms) == {"a": "restore", "z": "delete"}
+    assert await contents(client) == {"a": "moved"}
+
+
+async def test_a_link_that_seems_unchanged_in_the_preview(bucket, client, swift, autojump_clock):
+    await keep_deleted(bucket, 7)
+    await write(bucket, z="good")
+    await link(swift, "a", "z")
+    time = _exact(await now_ms(bucket))
+    await write(bucket, a=None, z="wrong")
+    for prefix in "a", "":
+        await now_ms(bucket)
+        await restore_bucket(bucket, time, prefix, [], best_effort=False, dry_run=False, yes=True)
+    assert await contents(client) == {"a": "good", "z": "good"}
+
+
+async def test_an_object_does_not_become_its_own_segment(bucket, client, swift, autojump_clock):
+    await keep_deleted(bucket, 7)
+    await write(bucket, big1="one", big2="two")
+    await swift.request("PUT", "/v1/AUTH_test/photos/big", {"x-object-manifest": "photos/big"}, b"")
+    time_ms, expected = await now_ms(bucket), await contents(client)
+    await write(bucket, big="wrong")
+    assert await restore(bucket, time_ms) == {"big": "skip"}
+    await write(bucket, big=None)
+    assert await restore(bucket, time_ms) == {"big": "restore"}
+    assert await restore(bucket, time_ms) == {"big": "skip"}
     assert await contents(client) == expected
 
 
@@ -78,5 +126,5 @@ async def test_a_version_that_is_removed_before_its_turn_is_noticed(
         await bucket.request("DELETE", "big", {"versionId": version.version_id})
 
     monkeypatch.setattr(restore_module, "restore_version", remove)
-    with pytest.raises(OperatorError, match="were removed during the restore"):
+    with pytest.raises(OperatorError, match="changed during the restore"):
         await restore(bucket, time_ms)
