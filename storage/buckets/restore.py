@@ -24,7 +24,6 @@ from storage.buckets.versions import (
     is_copy,
     is_reference,
     is_stored,
-    refers_to_itself,
     restore_version,
 )
 from storage.s3 import bucket_details as details
@@ -145,7 +144,7 @@ class Restore:
                 references = list(filter(_is_reference, batch))
                 count += len(references)
                 for history in references:
-                    if (then := history.then) and is_reference(then) and not refers_to_itself(then):
+                    if (then := history.then) and is_reference(then):
                         digest = hash((digest, then.key, then.etag))
                 if report and references:
                     await self._run_batch(references, report, is_preview=False)

@@ -118,14 +118,14 @@ async def restore_version(
 
     Raises:
         NotRestoredError: the version needs a customer's key, its metadata cannot be copied, or
-            its segments are gone or include the current version.
+            its segments are gone or would include the copy.
         NotVersionedError: versioning was suspended meanwhile.
     """
     if has_segments(version) and not version.size_bytes:  # its copy would be an empty object
         raise NotRestoredError("It is a Swift large object whose segments are gone.")
-    if refers_to_itself(version) and current.size_bytes and not refers_to_itself(current):
-        raise NotRestoredError("It is a Swift large object that would contain its current version.")
     description = await _describe(bucket, version)
+    if _may_be_own_segment(version, description):
+        raise NotRestoredError("It is a Swift large object that only Swift can restore.")
     headers = description.select(_ENCRYPTION, "x-amz-website-redirect-location")
     if (storage_class := version.element.value("StorageClass")) and storage_class not in archives:
         headers["x-amz-storage-class"] = storage_class
@@ -149,9 +149,13 @@ def is_reference(version: ListedObject) -> bool:
     return has_segments(version) or bool(version.element.value(REFERENCE))
 
 
-def refers_to_itself(version: ListedObject) -> bool:
-    """Return whether a version is a dynamic large object whose name has its segments' prefix."""
-    return version.element.value(REFERENCE) == TO_ITSELF
+def _may_be_own_segment(version: ListedObject, description: _Description) -> bool:
+    """Return whether a dynamic large object has its segments' prefix, or data of its own."""
+    if mark := version.element.value(REFERENCE):
+        return mark == TO_ITSELF
+    # A manifest with data is not marked, and is listed with the ETag of only that data.
+    etag = description.headers["etag"].strip('"')
+    return etag.endswith(LARGE_SUFFIX) and etag != version.etag
 
 
 async def add_delete_marker(bucket: Bucket, current: ListedObject) -> None:
@@ -182,7 +186,7 @@ async def is_copy(bucket: Bucket, version: ListedObject, current: ListedObject) 
     """Return whether the current version has an older one's content, metadata, tags and ACL."""
     if current.is_delete_marker or current.size_bytes != version.size_bytes:
         return False
-    if is_reference(current) and not is_reference(version):  # its target may be about to change
+    if is_reference(current):  # the restore may change or delete what it refers to
         return False
     try:
         old, new = await _describe(bucket, version), await _describe(bucket, current)

@@ -103,16 +103,31 @@ async def test_a_link_that_seems_unchanged_in_the_preview(bucket, client, swift,
     assert await contents(client) == {"a": "good", "z": "good"}
 
 
-async def test_an_object_does_not_become_its_own_segment(bucket, client, swift, autojump_clock):
+async def test_an_equal_upload_with_other_segments(bucket, client, swift, time_ms, autojump_clock):
+    expected = await contents(client)
+    await write(bucket, n1="one", n2="two")
+    manifest = json.dumps([{"path": "/photos/n1"}, {"path": "/photos/n2"}]).encode()
+    await swift.request(
+        "PUT", "/v1/AUTH_test/photos/big", {}, manifest, query="multipart-manifest=put"
+    )
+    assert await restore(bucket, time_ms) == {"big": "restore", "n1": "delete", "n2": "delete"}
+    assert await contents(client) == expected
+
+
+@pytest.mark.parametrize("body", [b"", b"zero"])
+@pytest.mark.parametrize("now", [None, "wrong"])
+async def test_a_manifest_among_its_segments_is_left_to_swift(
+    bucket, client, swift, body, now, autojump_clock
+):
     await keep_deleted(bucket, 7)
     await write(bucket, big1="one", big2="two")
-    await swift.request("PUT", "/v1/AUTH_test/photos/big", {"x-object-manifest": "photos/big"}, b"")
+    path = "/v1/AUTH_test/photos/big"
+    await swift.request("PUT", path, {"x-object-manifest": "photos/big"}, body)
+    version, *_ = [one async for one in bucket.versions("big")]
     time_ms, expected = await now_ms(bucket), await contents(client)
-    await write(bucket, big="wrong")
+    await write(bucket, big=now)
     assert await restore(bucket, time_ms) == {"big": "skip"}
-    await write(bucket, big=None)
-    assert await restore(bucket, time_ms) == {"big": "restore"}
-    assert await restore(bucket, time_ms) == {"big": "skip"}
+    await swift.request("PUT", path, {}, b"", query=f"version-id={version.version_id}")
     assert await contents(client) == expected
 
 
