@@ -119,10 +119,12 @@ class Account:
         """Delete a version of an object for good."""
         await self.request("DELETE", bucket, name, query={"version-id": version})
 
-    async def is_symlink(self, bucket: str, name: str, version: str) -> bool:
-        """Return whether a version of an object is a symlink."""
+    async def restores_as_reference(self, bucket: str, name: str, version: str) -> bool:
+        """Return whether `restore_version` gives a symlink or a dynamic large object."""
         query = {"version-id": version, "symlink": "get", "multipart-manifest": "get"}
-        return "x-symlink-target" in (await self.request("HEAD", bucket, name, query=query)).headers
+        headers = (await self.request("HEAD", bucket, name, query=query)).headers
+        is_manifest = "x-object-manifest" in headers and version != "null"
+        return is_manifest or "x-symlink-target" in headers
 
     async def restore_version(self, bucket: str, name: str, version: str) -> None:
         """Make an older version of an object the current one."""

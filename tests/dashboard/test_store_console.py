@@ -146,8 +146,11 @@ async def test_notifications_are_added_and_removed(tmp_path, monkeypatch):
         (await page.press("Remove notification 1")).says("No rules")
 
 
-@pytest.mark.parametrize("is_null", [False, True])
-async def test_a_restored_symlink_still_follows_its_target(small, monkeypatch, is_null):
+@pytest.mark.parametrize(
+    ("header", "is_null"),
+    [("x-symlink-target", False), ("x-symlink-target", True), ("x-object-manifest", False)],
+)
+async def test_a_restored_symlink_still_follows_its_target(small, monkeypatch, header, is_null):
     bucket = await (await small.signed_in()).submit("objects", do="create", name="photos")
     settings = await bucket.follow("Settings")
     if not is_null:
@@ -157,9 +160,7 @@ async def test_a_restored_symlink_still_follows_its_target(small, monkeypatch, i
 
     async def add_link(account, *names, **options):
         monkeypatch.undo()
-        await account.request(
-            "PUT", "photos", "link", headers={"x-symlink-target": "photos/target"}
-        )
+        await account.request("PUT", "photos", "link", headers={header: "photos/target"})
         return await about(account, *names, **options)
 
     monkeypatch.setattr(Account, "about", add_link)  # the console cannot create one

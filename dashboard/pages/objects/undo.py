@@ -72,8 +72,8 @@ async def restore_version(context: PageContext, key: str, version_id: str) -> No
     """Make an older version of an object the current one."""
     client = context.bucket
     is_versioned = (await context.objects.about(client.name)).get("x-versions-enabled") == "True"
-    # S3 can only copy the data to which a symlink refers.
-    is_link = not context.session.is_limited and await context.objects.is_symlink(
+    # S3 can only copy the data to which a symlink or manifest refers.
+    is_link = not context.session.is_limited and await context.objects.restores_as_reference(
         client.name, key, version_id
     )
     if is_link or not (is_versioned and await _is_addressable(context, key)):
