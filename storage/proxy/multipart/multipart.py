@@ -352,7 +352,7 @@ class Multipart:
                 break
             raise OutcomeUnknownError("the completion took too long")
         # An attempt that was stored after the selection is removed by its sender.
-        if not (selection.uses_all or held.has_just_failed):
+        if not (selection.uses_all or held.may_get_late_record):
             with suppress(StoreError):  # the sweep removes what is left
                 await self.reclaim_parts(
                     bucket.account, bucket.name, key, upload_id, may_return=not held.owns_parts
@@ -381,16 +381,15 @@ class Multipart:
             aborted = self._clock.now()
             if await self._uploads.delete(bucket, held):
                 break
-        if held.has_just_failed:
+        if held.may_get_late_record:
             return  # the sweep decides about the parts
         attempts = await self._parts.of_upload(bucket, key, upload_id)
         if held.owns_parts and all(part.written < aborted for part in attempts):
             await self._parts.drop(bucket, attempts)
             return
         # A completion may have used them, or a switch of sites has copied the upload again.
-        free = self._reclaimer.release if held.state is UploadState.OPEN else self.reclaim_parts
         with suppress(UnavailableError):  # the sweep removes what is left
-            await free(bucket.account, bucket.name, key, upload_id)
+            await self._reclaimer.release(bucket.account, bucket.name, key, upload_id)
 
     async def _claim(
         self, bucket: ContainerRecord, held: Upload, selection: PartSelection

@@ -105,9 +105,9 @@ class Upload(NamedTuple):
         return self.state is UploadState.OPEN and not self.claim
 
     @property
-    def has_just_failed(self) -> bool:
-        """Whether a completion gave up its claim while its record may still be on its way."""
-        return self.state is UploadState.CLAIMED and not self.lease_ms
+    def may_get_late_record(self) -> bool:
+        """Whether a completion that has failed or stalled may still store its record."""
+        return self.state is UploadState.CLAIMED
 
     @property
     def initiated_ms(self) -> int:

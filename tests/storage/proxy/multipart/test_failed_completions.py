@@ -80,6 +80,15 @@ async def test_a_record_on_a_silent_device_keeps_its_parts(autojump_clock, env, 
     assert await env.get("o") == DATA
 
 
+async def test_a_record_that_outlasts_its_claim_is_readable(autojump_clock, env, monkeypatch):
+    async def stay_claimed(*_):  # as a stalled process does
+        return True
+
+    monkeypatch.setattr(env.multipart, "_release", stay_claimed)
+    await deliver(env, await fail_and_abort(env), 0, 1)
+    assert await env.get("o") == DATA
+
+
 async def test_the_parts_go_once_no_device_has_the_record(autojump_clock, env):
     await fail_and_abort(env)
     await clean_up(env)

@@ -17,6 +17,7 @@ from storage.proxy.multipart.multipart import Multipart, MultipartSettings
 from storage.proxy.multipart.uploads import Completion, Upload, UploadQuery
 from tests.storage.memory_store import BytesBody
 from tests.storage.proxy.multipart.multipart_env import ACCOUNT, BUCKET, PART, Env, multipart_env
+from tests.storage.proxy.multipart.test_failed_completions import clean_up
 from tests.storage.stored_payloads import stored_names
 
 Act = Callable[[], Awaitable[object]]
@@ -233,6 +234,7 @@ async def test_an_abort_behind_a_dead_completion_tells_what_became_of_it(
             await other.complete(env.bucket, "k", upload.id, done)
         if died == "before":
             await env.multipart.abort(env.bucket, "k", upload.id)
+            await clean_up(env)
             assert await env.part_names() == []
             with pytest.raises(NoSuchUploadError):
                 await env.complete(upload, done)
@@ -255,6 +257,7 @@ async def test_a_completion_whose_lease_ran_out_takes_its_object_back(env: Env) 
     with pytest.raises(NoSuchUploadError):
         await other.complete(env.bucket, "k", upload.id, done)
     assert await env.store.object(env.bucket, "k") is None
+    await clean_up(env)
     assert await env.part_names() == []
 
 
