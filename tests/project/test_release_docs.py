@@ -32,7 +32,8 @@ def test_the_table_of_releases_matches_the_code() -> None:
 def test_the_changelog_has_the_same_headings_for_each_release() -> None:
     _, _current, *sections = parts = prose(ROOT / "CHANGELOG.md").split("\n## ")
     assert [section.partition("\n")[0] for section in sections] == list(reversed(RELEASES))
-    order = ["Before upgrading", "Security", "Added", "Changed", "Fixed"]
+    order = ["Before upgrading", "Highlights", "What got worse"]
+    order += ["Security", "Added", "Changed", "Fixed"]
     for section in parts:
         headings = re.findall(r"^### (.*)", section, re.MULTILINE)
         assert headings == [heading for heading in order if heading in headings]
