@@ -88,11 +88,11 @@ def quiet_rows(cloud: Cloud, size_bytes: int, duration_s: float) -> list[Row]:
     rows = []
     for method, latencies_s in beside.result().items():
         (median, tail), (usual, usual_tail) = map(_percentiles_ms, (latencies_s, alone[method]))
-        name = f"a quiet tenant's {method} beside the overload against alone, median ms"
+        name = f"median {method} latency of a second account during the overload, ms"
         target, ok = f"ratio <= {QUIET_RATIO_MAX}", tail <= QUIET_RATIO_MAX * usual_tail
         rows.append(row(name, median, usual))
         rows.append(row("99th percentile, ms", tail, usual_tail, target=target, ok=ok))
-    name = "the flooding tenant's requests/s served meanwhile against the peak"
+    name = "requests/s served to the overloading account meanwhile, against the peak"
     return [*rows, _rate_row(name, flood, peak_per_s)]
 
 

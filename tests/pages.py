@@ -15,6 +15,9 @@ import time
 from pathlib import Path
 
 ROOT = Path(__file__).parents[1]
+README = ROOT / "README.md"
+README_TRIAL = ("Install as a package", "Your first bucket")
+"""The sections that a reader without root follows, in that order."""
 HOW_TO = ROOT / "docs" / "how-to"
 CLIENTS = (ROOT / ".venv-clients" / name / "bin" for name in ("aws", "openstack"))
 PATH = os.pathsep.join((*map(str, CLIENTS), str(Path(sys.executable).parent), os.environ["PATH"]))
@@ -63,8 +66,7 @@ class Reader:
     def follow(self, *headings):
         """Run the sections with these headings, or else the whole page; return each output."""
         text = self._page.read_text()
-        sections = {part.partition("\n")[0]: part for part in re.split(r"(?m)^##+ ", text)}
-        steps = steps_of("".join(sections[heading] for heading in headings) or text)
+        steps = steps_of(text, *headings)
         return [self._run(name, *map(self._replace, rest)) for name, *rest in steps]
 
     def _replace(self, text):
@@ -88,8 +90,14 @@ class Reader:
         return output
 
 
-def steps_of(text):
-    """Return the shell's name, the command and the expected output of each step."""
+def section_of(text, heading):
+    """Return the text from a heading to the next one."""
+    return {part.partition("\n")[0]: part for part in re.split(r"(?m)^##+ ", text)}[heading]
+
+
+def steps_of(text, *headings):
+    """Return each step's shell, command and expected output, in these sections or else in all."""
+    text = "".join(section_of(text, heading) for heading in headings) or text
     steps = [step for block in _BLOCK.findall(text) for step in _STEP.findall(block)]
     assert steps
     return steps

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import math
 import re
 from typing import NamedTuple
 
@@ -56,6 +57,20 @@ def peer_ratios(results: Results) -> dict[str, list[Ratio]]:
             cpu = theirs_ms / ours_ms if ours_ms else None
             groups.setdefault(title, []).append(Ratio(label, peer, advantage, cpu, row))
     return groups
+
+
+def loss_in_words(ratio: Ratio) -> str:
+    """Return a clause that says by how much Atoll loses a comparison, rounded up."""
+    factor = math.ceil(10 / ratio.advantage) / 10
+    if cpu := re.fullmatch(r"(.*): CPU ms of (.*)", ratio.label):
+        return f"{cpu[2]} with {cpu[1]} takes {factor} times as much CPU time"
+    if request := re.fullmatch(r"(\w+), ms", ratio.label):
+        return f"{request[1]} takes {factor} times as long"
+    if rate := re.fullmatch(r"([A-Z]+) (.*), (\d+) at once, \w+/s", ratio.label):
+        method, size, count = rate.groups()
+        clients = f"one client {method}s" if count == "1" else f"{count} clients {method}"
+        return f"{ratio.peer} is {factor} times as fast, when {clients} an object of {size}"
+    return f'{ratio.peer} does {factor} times as well, in the benchmark "{ratio.label}"'
 
 
 def fingerprint(results: Results) -> str:

@@ -9,7 +9,7 @@ from pathlib import Path
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
 from benchmarks.machine import OTHERS_MAX
-from benchmarks.page.ratios import peer_ratios
+from benchmarks.page.ratios import loss_in_words, peer_ratios
 from benchmarks.page.results import PAGE, PUBLISHED, ROOT, Results, read_results, release_commit
 from benchmarks.page.tables import Tables
 from benchmarks.peers.stores import GARAGE, MINIO
@@ -56,6 +56,7 @@ def _render(template: str, results: Results, **variables: object) -> str:
         keep_trailing_newline=True,
     )
     environment.filters["rounded_down"] = lambda ratio: math.floor(10 * ratio) / 10
+    environment.filters["loss_in_words"] = loss_in_words
     return environment.get_template(template).render(
         tables=Tables(results), commit=release_commit(results), **variables
     )

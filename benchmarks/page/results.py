@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
 
-from atoll import IS_COMPILED
+from atoll import IS_COMPILED, __version__
 from atoll.compiled import build_kind, is_current
 from benchmarks.machine import describe
 from benchmarks.report import Row
@@ -46,6 +46,7 @@ class Conditions(NamedTuple):
     commit: str
     deviations: list[str]
     machine: list[str]
+    version: str = "unknown"
 
     @property
     def build(self) -> str:
@@ -74,7 +75,7 @@ def current_conditions(quick: bool) -> Conditions:
         "no optimized build": build_kind(IS_COMPILED and is_current()) != "optimized",
     }
     found = [name for name, applies in deviations.items() if applies]
-    return Conditions(commit or "unknown", found, describe(ROOT))
+    return Conditions(commit or "unknown", found, describe(ROOT), __version__)
 
 
 def _git(*words: str) -> str:

@@ -27,6 +27,11 @@ class Tables:
         """Return the commit that a suite measured, if it has run."""
         return self.results[suite].conditions.commit if suite in self.results else None
 
+    def versions(self, *suites: str) -> str:
+        """Return the versions of Atoll that these suites measured, or else all suites."""
+        results = (one for name, one in self.results.items() if name in suites or not suites)
+        return " and ".join(sorted({result.conditions.version for result in results}))
+
     def full(self, *suites: str, omit: str = "^$") -> str:
         """Return a table of all rows, except those that match a pattern and miss no target."""
         return self._select(

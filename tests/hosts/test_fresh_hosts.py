@@ -8,7 +8,7 @@ import pytest
 
 from atoll import __version__
 from tests.hosts.fresh_system import ORDINARY_USER, PATIENT, SOURCE, USER, FreshSystem
-from tests.pages import ROOT, matches, steps_of
+from tests.pages import README, README_TRIAL, matches, section_of, steps_of
 
 pytestmark = [pytest.mark.long, pytest.mark.process, pytest.mark.root]
 
@@ -48,9 +48,10 @@ def test_a_newcomer_gets_a_server(suite, user, source, tmp_path):
 
 
 def test_the_quick_trial_works_as_printed(tmp_path):
-    readme = (ROOT / "README.md").read_text().partition("`make image`")[0]
-    (install,) = re.findall(r"```sh\n(.*?)```", readme, re.DOTALL)
-    _, commands, outputs = zip(*steps_of(readme), strict=True)
+    readme = README.read_text()
+    (install,) = re.findall(r"```sh\n(.*?)```", section_of(readme, README_TRIAL[0]), re.DOTALL)
+    steps = [*steps_of(readme, *README_TRIAL), ("", "atoll down", "stopped")]
+    _, commands, outputs = zip(*steps, strict=True)
     system = FreshSystem.create("bookworm", tmp_path / "system", USER)
     system.run("sudo apt-get -qq update")
     for build, package in (("", "."), *PACKAGES.values()):

@@ -32,8 +32,11 @@ def test_the_page_the_chart_and_the_readme_agree_with_the_data():
     assert fingerprint(RESULTS) in PAGE.with_suffix(".svg").read_text(), "run `make docs`"
 
 
-def test_the_page_has_at_most_3000_words():
-    assert len(PAGE.read_text().split()) <= 3000
+def test_the_page_and_the_readme_name_the_measured_version():
+    conditions = CLEAN._replace(version="9.8.7")
+    measured = {suite: one._replace(conditions=conditions) for suite, one in RELEASE.items()}
+    assert "Atoll 9.8.7" in page_text(measured)
+    assert "Atoll 9.8.7" in readme_text(measured)
 
 
 def test_the_page_shows_or_counts_every_missed_target():

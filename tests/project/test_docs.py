@@ -88,6 +88,13 @@ def test_pages_lie_in_the_five_folders() -> None:
     }
 
 
+def test_the_pages_for_newcomers_begin_with_the_same_step() -> None:
+    for page in (ROOT / "README.md", DOCS / "how-to/install.md", *DOCS.glob("tutorial/*.md")):
+        lines = CODE_BLOCK.findall(page.read_text(encoding="utf-8"))[0].splitlines()
+        commands = [line.partition("#")[0].strip() for line in lines[1:3]]
+        assert commands == ["make up", ". .venv/bin/activate"], page
+
+
 def test_the_design_pages_have_three_diagrams() -> None:
     text = "".join(page.read_text(encoding="utf-8") for page in (DOCS / "design").glob("*.md"))
     assert len(DIAGRAM.findall(text)) >= 3

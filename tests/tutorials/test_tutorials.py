@@ -1,7 +1,8 @@
 """Runs the ``console`` blocks of the tutorials and the README, and compares their output.
 
 Each page runs in one shell, in a sandbox where the default ports are free. In the expected output,
-"…" matches any text.
+"…" matches any text. `atoll up` and `atoll down` stand in for `make up` and `make down`, which
+would change the checkout and the host; tests/hosts/test_fresh_hosts.py runs those.
 """
 
 import subprocess
@@ -11,7 +12,7 @@ import pytest
 
 from tests.compute.launch_samples import as_flags, write_catalog
 from tests.image.web_server import WebServer
-from tests.pages import PATH, ROOT, matches, steps_of
+from tests.pages import PATH, README, ROOT, matches, steps_of
 
 pytestmark = [pytest.mark.slow, pytest.mark.sandbox(deadline_s=1800)]
 
@@ -23,11 +24,12 @@ set -eo pipefail
 """
 
 
-def follow(page: Path, folder: Path, up_flags: str = "") -> None:
-    """Type a page's commands into a shell, as a reader would; `atoll up` gets more flags."""
-    steps = [step[1:] for step in steps_of(page.read_text())]
+def follow(page: Path, folder: Path, up_flags: str = "", *headings: str) -> None:
+    """Start a cloud with these flags, and type a page's commands into a shell."""
+    steps = [(f"atoll up --detach {up_flags}", "Dashboard  http://127.0.0.1:5000/dashboard…")]
+    steps += [step[1:] for step in steps_of(page.read_text(), *headings)]
     script = PROLOGUE + "".join(f"{command}\necho '{SEPARATOR}'\n" for command, _ in steps)
-    script = script.replace("atoll up ", f"atoll up {up_flags} ")
+    script = script.replace("make down", "atoll down")
     done = subprocess.run(
         ["bash", "-c", script],
         env={"PATH": PATH, "HOME": str(folder), "LANG": "C.UTF-8"},
@@ -53,7 +55,7 @@ def test_first_bucket(tmp_path: Path) -> None:
 @pytest.mark.long
 @pytest.mark.guest
 def test_first_server_after_first_bucket(tmp_path: Path) -> None:
-    follow(TUTORIALS / "first-bucket.md", tmp_path)
+    follow(TUTORIALS / "first-bucket.md", tmp_path, "--services dashboard")  # as without root
     follow(TUTORIALS / "first-server.md", tmp_path)
 
 
@@ -64,4 +66,5 @@ def test_readme(tmp_path: Path) -> None:
     with WebServer() as web:
         tiny = (ROOT / "build" / "tiny.qcow2").read_bytes()
         settings = write_catalog(tmp_path / "catalog.toml", web, "debian-13", tiny)
-        follow(ROOT / "README.md", tmp_path, as_flags(settings))
+        headings = ("Your first bucket", "Your first virtual machine")
+        follow(README, tmp_path, as_flags(settings), *headings)
