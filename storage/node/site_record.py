@@ -55,7 +55,8 @@ class Checkpoint(NamedTuple):
 
     Attributes:
         layout: a digest of the rings.
-        tokens: of each device's log, in hex, by the device's number.
+        tokens: of each device's log, in hex, by the device's number; also the `RingBounds` of
+            `storage.sites.coverage`.
         final: `SiteRecord.settled`, if the primary was demoted by then.
     """
 

@@ -15,8 +15,8 @@ from storage.model.sites import Subject
 from storage.node.site_record import Checkpoint
 from storage.proxy.agreement.quorum import Tally, majority
 from storage.replica import reads
-from storage.sites.coverage import Coverage, Quorums, coverage, may_hide_writes
-from storage.sites.site import Site
+from storage.sites.coverage import Coverage, Quorums, RingBounds, coverage, may_hide_writes
+from storage.sites.site import DeviceNumbers, Site
 
 PAGE = 512
 
@@ -53,7 +53,7 @@ class ChangeFeed:
         self._site = site
         self._voters = site.store.records.context.voters
         self._placement = site.store.records.context.placement
-        self._known: tuple[object, str, Quorums] = None, "", ()
+        self._known: tuple[object, str, Quorums, DeviceNumbers | None] = None, "", (), None
 
     async def read(self, before: Checkpoint, after: bytes, accounts: Sequence[str]) -> ChangePage:
         """Return the changes that follow a key. A log that is closed or damaged starts anew."""
@@ -68,15 +68,19 @@ class ChangeFeed:
             for number, page in closed.items()
         }
         tokens |= dict.fromkeys(map(str, await self._commit(openings)), token.hex())
-        silent = set(map(str, self._voters.replicas)) - tokens.keys()
-        tokens |= {device: before.tokens[device] for device in silent & before.tokens.keys()}
+        layout, quorums, devices = self._layout()
+        numbers = {*self._voters.replicas, *(devices.listed if devices else ())}
+        silent = set(map(str, numbers)) - tokens.keys()
+        # Even a device whose log was never opened needs an entry: it may vote, and then leave.
+        tokens |= {device: before.tokens.get(device, "") for device in sorted(silent)}
+        if devices is not None:
+            tokens |= RingBounds(devices.next_device, min(size for _, size in quorums)).as_tokens()
         merged: dict[bytes, tuple[Subject, list[int]]] = {}
         for number in pages.keys() - closed.keys():
             for key, subject in pages[number].entries:
                 merged.setdefault(key, (subject, []))[1].append(number)
         changes = [Change(key, *merged[key]) for key in sorted(merged)[:PAGE]]
         copies = max((len(change.devices) for change in changes), default=1)
-        layout, quorums = self._layout()
         now = Checkpoint(time_ms, layout, tokens)
         return ChangePage(
             changes,
@@ -128,7 +132,7 @@ class ChangeFeed:
         groups = {number: [update] for number, update in updates.items()}
         return (await self._voters.write(groups, Tally(groups, len(groups)))).accepted_by()
 
-    def _layout(self) -> tuple[str, Quorums]:
+    def _layout(self) -> tuple[str, Quorums, DeviceNumbers | None]:
         placement = self._placement
         rings = [
             (placement.voters_of_collections(kind), placement.copies_of_collections(kind))
@@ -143,5 +147,6 @@ class ChangeFeed:
                 (frozenset(map(str, voters)), majority(min(len(voters), copies)))
                 for voters, copies in groups
             }
-            self._known = state, blake3(repr((state[0], groups)).encode()).hexdigest(16), quorums
+            digest = blake3(repr((state[0], groups)).encode()).hexdigest(16)
+            self._known = state, digest, quorums, self._site.devices()
         return self._known[1:]

@@ -30,6 +30,8 @@ from storage.sites.stored_keys import StoredKeys
 
 PAGE = 2000
 INLINE_BYTES_MAX: Final = 128 * 1024
+WHOLE_BYTES_MAX: Final = 32 * 1024 * 1024
+"""The limit of `whole_state`. Both sites hold that much in memory for each such copy."""
 _GONE: Final = b"\xff" * TIMESTAMP_SIZE_BYTES
 """Stands for the timestamp of a version whose container was deleted, or is not followed."""
 
@@ -64,6 +66,15 @@ class Exports:
 
     async def states(self, subjects: Sequence[tuple[Subject, bytes]]) -> list[State]:
         """See `SiteReader`. A subject that cannot be read does not fail the others."""
+        return await self._states(subjects, INLINE_BYTES_MAX)
+
+    async def whole_state(self, subject: Subject, created: bytes) -> State:
+        """Return a state that includes a larger payload, so no overwrite can separate the two."""
+        return (await self._states([(subject, created)], WHOLE_BYTES_MAX))[0]
+
+    async def _states(
+        self, subjects: Sequence[tuple[Subject, bytes]], bytes_max: int
+    ) -> list[State]:
         containers: dict[tuple[str, str], ContainerRecord | None] = {}
 
         async def state(item: tuple[Subject, bytes]) -> State:
@@ -73,7 +84,7 @@ class Exports:
                     return await self._settings(subject)
                 if subject[:2] not in containers:
                     containers[subject[:2]] = await self._container(subject)
-                return await self._version(containers[subject[:2]], subject, created)
+                return await self._version(containers[subject[:2]], subject, created, bytes_max)
             except (StoreError, S3Error) as error:
                 return State(ZERO, error=f"{type(error).__name__}: {error}")
 
@@ -87,7 +98,7 @@ class Exports:
             raise ObjectMissingError("it was replaced during the copy")
         if manifest := await self._manifest(container, record):
             return manifest[start : start + PIECE_BYTES]
-        return await self._piece(container, record, start)
+        return await self._piece(container, record, start, PIECE_BYTES)
 
     async def children(self, parent: Subject, marker: tuple[str, bytes]) -> Listing:
         """See `SiteReader`."""
@@ -160,7 +171,7 @@ class Exports:
         return BucketState(values, documents, policy, container.written)
 
     async def _version(
-        self, container: ContainerRecord | None, subject: Subject, created: bytes
+        self, container: ContainerRecord | None, subject: Subject, created: bytes, bytes_max: int
     ) -> State:
         if container is None:
             return State(_GONE)
@@ -174,8 +185,8 @@ class Exports:
             data_key = data_key_of(self._site.keyring, record)
             if manifest := await self._manifest(container, record):
                 record = record._replace(manifest_size_bytes=len(manifest))
-            if payload_size(record) <= INLINE_BYTES_MAX:
-                data = manifest or await self._piece(container, record, 0)
+            if payload_size(record) <= bytes_max:
+                data = manifest or await self._piece(container, record, 0, bytes_max)
         record = record._replace(container=exported_name(record.container))
         return State(record.changed, record[:LOCATION_FIELD], container.latest, data, data_key)
 
@@ -190,8 +201,10 @@ class Exports:
         ]
         return Manifest(segments, manifest.inline, manifest.note).pack()
 
-    async def _piece(self, container: ContainerRecord, record: ObjectRecord, start: int) -> bytes:
-        stop = min(start + PIECE_BYTES, payload_size(record))
+    async def _piece(
+        self, container: ContainerRecord, record: ObjectRecord, start: int, bytes_max: int
+    ) -> bytes:
+        stop = min(start + bytes_max, payload_size(record))
         async with self._store.open_stored(container, record) as payload:
             if payload.whole is not None:
                 return bytes(payload.whole[start:stop])

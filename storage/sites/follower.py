@@ -1,14 +1,15 @@
 """Follows the primary's change logs, and tracks up to when the copy is complete.
 
 A *pass* reads the logs to their end. A *scan* compares everything, if the logs may have lost an
-entry. What either cannot finish at once *waits* in a task of its own, and holds that time back.
+entry. A subject that either cannot finish at once *waits*, and holds that time back. It has one
+task however often it changes, because one copy of its present state covers all earlier changes.
 """
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import aclosing
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from operator import attrgetter
 from typing import Any, Final
 
@@ -28,7 +29,7 @@ from storage.sites.exports import Exports
 from storage.sites.lease import Lease
 from storage.sites.marks import MarkedPrimary
 from storage.sites.mirror import Mirror, PostponedError
-from storage.sites.protocol import PrimaryClient, SiteReader
+from storage.sites.protocol import PrimaryClient, ReplacedError, SiteReader
 from storage.sites.site import Site
 from storage.sites.walk import walk
 
@@ -38,6 +39,8 @@ BATCH: Final = 128
 BATCHES_AT_ONCE: Final = 2
 COPIES_AT_ONCE: Final = 8
 WAITING_MAX: Final = 4000
+WAITING_ENTRIES_MAX: Final = 16_000
+"""Further entries of waiting subjects stay in the logs, and are cleared by a later pass."""
 FAILURES_TOLERATED: Final = 3
 UNCONFIRMED_MS_MAX: Final = 600_000
 """A logged write that no majority shows for this long has failed."""
@@ -45,11 +48,26 @@ UNCONFIRMED_MS_MAX: Final = 600_000
 
 @dataclass(slots=True)
 class _Waiting:
-    """The progress before a change was found, and the error that it keeps causing."""
+    """A subject that has a task of its own.
+
+    Attributes:
+        checkpoint, scan: the progress that is true for this subject.
+        problem: the error that it keeps causing.
+        changes: its entries in the logs, by key.
+        is_rescanned: a scan has asked for it since the latest attempt started.
+        has_more: since then, a pass has found an entry that did not fit into `changes`.
+    """
 
     checkpoint: Checkpoint
-    scan: ScanPosition | None
+    scan: ScanPosition | None = None
     problem: str = ""
+    changes: dict[bytes, Change] = field(default_factory=dict)
+    is_rescanned: bool = False
+    has_more: bool = False
+
+    def hold_scan(self, position: ScanPosition) -> None:
+        """Keep the scan unfinished until an attempt that starts after now has succeeded."""
+        self.scan, self.is_rescanned = min(self.scan or position, position), True
 
 
 class Follower:
@@ -68,7 +86,9 @@ class Follower:
         self._complete_ms = record.complete_ms
         self._scan = record.scan
         self._scanning = trio.CancelScope()
-        self._waiting: dict[tuple[bytes, Subject], _Waiting] = {}
+        self._is_fenced = False
+        self._waiting: dict[Subject, _Waiting] = {}
+        self._waiting_entries = 0
         self._copies = trio.CapacityLimiter(COPIES_AT_ONCE)
         self._done: list[tuple[bytes, Sequence[int]]] = []
         self._credentials = b""
@@ -124,9 +144,7 @@ class Follower:
         while True:
             worst = max(worst, page.coverage)
             if page.coverage is Coverage.BROKEN:
-                self._checkpoint, self._scan = page.checkpoint, ScanPosition()
-                self._mirror.recovery.is_comparing = True
-                self._scanning.cancel()
+                self._restart_scan(page.checkpoint)
             is_tracked &= await self._apply(page.changes, page.checkpoint.time_ms, None)
             if not page.changes or page.changes[-1].key >= first.last:
                 break
@@ -137,6 +155,14 @@ class Follower:
             raise UnavailableError("too many devices of the primary do not respond")
         if worst is Coverage.COMPLETE and is_tracked:
             self._checkpoint = first.checkpoint
+
+    def _restart_scan(self, checkpoint: Checkpoint) -> None:
+        self._checkpoint, self._scan, self._is_fenced = checkpoint, ScanPosition(), False
+        self._mirror.recovery.is_comparing = True
+        self._scanning.cancel()
+        # If a version was deleted while it is being copied, neither site lists it.
+        for subject, waiting in self._waiting.items():
+            waiting.hold_scan(ScanPosition(False, *subject[:3]))
 
     async def _read(self, after: bytes) -> tuple[ChangePage, bytes]:
         done, self._done = self._done, []
@@ -162,10 +188,8 @@ class Follower:
         if self._scan is None or not self._checkpoint.time_ms:
             return
         with trio.CancelScope() as self._scanning:
-            # A write that was stored before the logs were opened may not be listed yet.
-            ticket = await self._primary.call("settle", False)
-            while self._settled < ticket or not self._credentials:
-                await trio.sleep(INTERVAL_S)
+            if not self._is_fenced:  # a fence makes all nodes of the primary load new rings
+                await self._fence()
             if not self._scan.is_at_primary:
                 await self._scan_side(Exports(self._site, self._accounts), self._scan)
                 self._scan = ScanPosition(is_at_primary=True)
@@ -173,6 +197,14 @@ class Follower:
             self._scan = None
         if self._scanning.cancel_called:  # even if that came too late to interrupt it
             self._scan = ScanPosition()
+
+    async def _fence(self) -> None:
+        """Wait for writes that were stored before the logs were opened, but are not listed yet."""
+        ticket = await self._primary.call("settle", False)
+        while self._settled < ticket or not self._credentials:
+            await trio.sleep(INTERVAL_S)
+        await trio.lowlevel.checkpoint_if_cancelled()
+        self._is_fenced = True
 
     async def _scan_side(self, reader: SiteReader, start: ScanPosition) -> None:
         async with aclosing(walk(reader, start)) as pages:
@@ -188,8 +220,10 @@ class Follower:
         self, changes: Sequence[Change], now_ms: int, scan: ScanPosition | None
     ) -> bool:
         """Apply changes, or let them wait; return false if some only stay in the logs."""
-        if scan is None:
-            changes = [change for change in changes if change[:2] not in self._waiting]
+        for change in changes:
+            if change.subject in self._waiting:
+                self._postpone(change, scan)
+        changes = [change for change in changes if change.subject not in self._waiting]
         subjects = list(dict.fromkeys(change.subject for change in changes))
         results: dict[Subject, bytes | Exception] = {}
 
@@ -205,30 +239,49 @@ class Follower:
             elif scan is None and len(self._waiting) >= WAITING_MAX:
                 is_tracked = False
             else:
-                if change[:2] not in self._waiting:
-                    self._nursery.start_soon(self._finish, change)
-                self._waiting[change[:2]] = _Waiting(self._checkpoint, scan)
+                self._postpone(change, scan)
         return is_tracked
 
-    async def _finish(self, change: Change) -> None:
-        failures = 0
+    def _postpone(self, change: Change, scan: ScanPosition | None) -> None:
+        """Leave a change to the task of its subject."""
+        if (waiting := self._waiting.get(change.subject)) is None:
+            waiting = self._waiting[change.subject] = _Waiting(self._checkpoint)
+            self._nursery.start_soon(self._finish, change.subject, waiting)
+        if scan is not None:
+            waiting.hold_scan(scan)
+        elif change.key not in waiting.changes:
+            if waiting.changes and self._waiting_entries >= WAITING_ENTRIES_MAX:
+                waiting.has_more = True
+            else:
+                waiting.changes[change.key] = change
+                self._waiting_entries += 1
+
+    async def _finish(self, subject: Subject, waiting: _Waiting) -> None:
+        """Copy a subject until no change of it is left. Each success advances its checkpoint."""
+        failures, is_hot = 0, False
         while True:
-            waiting = self._waiting[change[:2]]
             async with self._copies:
-                checkpoint = self._checkpoint
+                # An attempt covers only what was known before it read the primary's state.
+                checkpoint, changes = self._checkpoint, list(waiting.changes.values())
+                waiting.is_rescanned = waiting.has_more = False
                 with isolate("the waiting changes") as attempt:
-                    results = await self._mirror.update([change.subject], is_quick=False)
-            result = attempt.error or results[change.subject]
+                    results = await self._mirror.update([subject], is_quick=False, is_hot=is_hot)
+            result = attempt.error or results[subject]
             if isinstance(result, bytes):
-                is_latest = self._waiting[change[:2]] is waiting  # or a new scan has found it too
-                if is_latest and self._confirm(change, result, checkpoint.time_ms):
-                    del self._waiting[change[:2]]
+                for change in changes:
+                    if self._confirm(change, result, checkpoint.time_ms):
+                        del waiting.changes[change.key]
+                        self._waiting_entries -= 1
+                if not (waiting.changes or waiting.is_rescanned or waiting.has_more):
+                    del self._waiting[subject]
                     return
+                waiting.scan = waiting.scan if waiting.is_rescanned else None
                 waiting.checkpoint, waiting.problem, failures = checkpoint, "", 0
             elif not isinstance(result, PostponedError):
                 failures += 1
+                is_hot |= isinstance(result, ReplacedError)
                 if problem := _describe(result, failures):
-                    waiting.problem = f"cannot copy {change.subject.path}: {problem}"
+                    waiting.problem = f"cannot copy {subject.path}: {problem}"
             await trio.sleep(min(INTERVAL_S * 2 ** min(failures, 10), RETRY_S_MAX))
 
     def _confirm(self, change: Change, applied: bytes, now_ms: int) -> bool:

@@ -74,6 +74,12 @@ class MarkedPrimary:
         await self.advance()
         return states
 
+    async def whole_state(self, subject: Subject, created: bytes) -> State:
+        """See `Exports.whole_state`."""
+        state = await self._primary.whole_state(subject, created)
+        await self.advance()
+        return state
+
     async def children(self, parent: Subject, marker: tuple[str, bytes]) -> Listing:
         """See `SiteReader`."""
         listing = await self._primary.children(parent, marker)

@@ -31,7 +31,8 @@ from storage.s3.lifecycle.expiration import LIFECYCLE
 from storage.s3.names import OWNER, BucketNames
 from storage.sites.exports import BucketState, Exports
 from storage.sites.lease import Lease
-from storage.sites.protocol import TIMEOUT_S, SiteReader, State, state_of
+from storage.sites.marks import MarkedPrimary
+from storage.sites.protocol import TIMEOUT_S, State, state_of
 from storage.sites.recovery import RECOVERED, Recovery
 from storage.sites.site import Site
 from storage.sites.stored_keys import KeyObject, StoredKeys
@@ -59,7 +60,7 @@ def _as_source_error() -> Iterator[None]:
 class Mirror:
     """Applies the primary's state. The task must have set `is_following`."""
 
-    def __init__(self, site: Site, lease: Lease, primary: SiteReader) -> None:
+    def __init__(self, site: Site, lease: Lease, primary: MarkedPrimary) -> None:
         self.recovery = Recovery(site, lease)
         self._site = site
         self._store = site.store
@@ -72,12 +73,13 @@ class Mirror:
         self._applied: dict[Subject, bytes] = {}
 
     async def update(
-        self, subjects: Sequence[Subject], *, is_quick: bool
+        self, subjects: Sequence[Subject], *, is_quick: bool, is_hot: bool = False
     ) -> Mapping[Subject, bytes | Exception]:
         """Return for each subject the primary's timestamp that it now has here, or an error.
 
         Args:
             is_quick: postpone whatever would delay the others.
+            is_hot: fetch each payload in the same call as its record, to outrun overwrites.
 
         Raises:
             StoreError: one of the sites is unavailable.
@@ -90,7 +92,10 @@ class Mirror:
             with self._site.request():
                 stored = dict(zip(versions, await gather(self._stored, versions), strict=True))
             wanted = [(s, r.created if r and r.is_visible else b"") for s, r in stored.items()]
-            fetched = await self._primary.states(wanted) if wanted else []
+            if is_hot:
+                fetched = [await self._primary.whole_state(*item) for item in wanted]
+            else:
+                fetched = await self._primary.states(wanted) if wanted else []
             states = dict(zip(versions, fetched, strict=True))
 
             async def apply(subject: Subject) -> None:

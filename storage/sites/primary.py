@@ -48,6 +48,7 @@ _WITH_SECRET: Final = (
     "imports",
     "uploads",
     "mark",
+    "whole_state",
 )
 _BAD_TOKEN: Final = "the token is wrong, used or expired"  # noqa: S105
 _NOT_STANDBY: Final = "the caller is not this site's standby; it needs a new token"
@@ -200,6 +201,10 @@ class Primary:
         """See `SiteReader`."""
         pairs = [(Subject(*subject), created) for subject, created in subjects]
         return await Exports(self._site, record.accounts).states(pairs)
+
+    async def whole_state(self, record: SiteRecord, subject: Any, created: bytes) -> object:
+        """See `Exports.whole_state`."""
+        return await Exports(self._site, record.accounts).whole_state(Subject(*subject), created)
 
     async def read(self, record: SiteRecord, subject: Any, write_id: bytes, start: int) -> bytes:
         """See `SiteReader`."""

@@ -17,6 +17,7 @@ from atoll.http.pool import HttpPool
 from atoll.sealer import NONCE_BYTES, Sealer, UnsealError
 from atoll.world import World, wall_ms
 from storage.importer.source import CONNECTIONS_MAX, SourceDownError, SourceError, error_for
+from storage.model.errors import ObjectMissingError
 from storage.model.sites import Subject
 
 PREFIX: Final = "/-/site/v1/"
@@ -29,6 +30,10 @@ _RESPONSE_BYTES_MAX: Final = 256 * 1024 * 1024
 
 class UnknownOperationError(SourceError):
     """The primary's release does not have an operation."""
+
+
+class ReplacedError(SourceError):
+    """A version was overwritten or deleted at the primary while it was being copied."""
 
 
 class State(NamedTuple):
@@ -108,6 +113,8 @@ class PrimaryClient:
             status, _, body = await self._pool.request("POST", PREFIX + operation, (), request)
             if (status, body) == (404, NO_SUCH_OPERATION):
                 raise UnknownOperationError(f"{host} does not have the operation {operation!r}")
+            if (operation, status, body) == ("read", 503, ObjectMissingError.__name__.encode()):
+                raise ReplacedError("it was replaced at the primary during the copy")
             if status != 200:
                 reason = " ".join(body[:300].decode(errors="replace").split())
                 raise error_for(status, f"{host} responded {status}: {reason}")
@@ -120,6 +127,13 @@ class PrimaryClient:
     async def states(self, subjects: Sequence[tuple[Subject, bytes]]) -> list[State]:
         """See `SiteReader`."""
         return [State(*fields) for fields in await self.call("states", subjects)]
+
+    async def whole_state(self, subject: Subject, created: bytes) -> State:
+        """See `Exports.whole_state`."""
+        try:
+            return State(*await self.call("whole_state", subject, created))
+        except UnknownOperationError:  # it runs 0.4.0
+            return (await self.states([(subject, created)]))[0]
 
     async def read(self, subject: Subject, write_id: bytes, start: int) -> bytes:
         """See `SiteReader`."""

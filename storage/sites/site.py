@@ -6,15 +6,35 @@ from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
-from typing import cast
+from typing import NamedTuple, cast
 
 from atoll.cluster_secret import Secret
 from atoll.sealer import Sealer
 from atoll.world import wall_ms
+from ring.file import decode
 from storage.auth.users_file import User, read_users_file
 from storage.node.node import Node
+from storage.placement.rings import Rings
 from storage.proxy.store import Store
 from storage.s3.encryption.keyring import Keyring
+
+
+class DeviceNumbers(NamedTuple):
+    """Any device that votes from now on is `listed`, or has at least the number `next_device`."""
+
+    listed: frozenset[int]
+    next_device: int
+
+
+def device_numbers(rings: Rings) -> DeviceNumbers | None:
+    """Return the numbers; None after `atoll cluster recover`, while quorums may be reduced."""
+    if rings.lost:
+        return None
+    all_rings = (*rings.by_name.values(), *rings.other.values())
+    next_device = max(decode(ring.data).next_device_id for ring in all_rings)
+    queued = (request.added.id for request in rings.file.queue if request.added)
+    overtaken = (number for number in queued if number < next_device)
+    return DeviceNumbers(frozenset((*rings.devices, *overtaken)), next_device)
 
 
 @dataclass(frozen=True)
@@ -25,6 +45,7 @@ class Site:
         users: returns those of users.toml.
         rings: returns a text that changes with each step of a ring change, and never repeats.
         request: registers work with the epoch of the rings.
+        devices: returns `device_numbers` of the current rings.
     """
 
     store: Store
@@ -33,6 +54,7 @@ class Site:
     users: Callable[[], Mapping[str, User]]
     rings: Callable[[], str] = str
     request: Callable[[], AbstractContextManager[None]] = nullcontext
+    devices: Callable[[], DeviceNumbers | None] = lambda: None
 
     @classmethod
     def of(cls, node: Node) -> Site:
@@ -43,9 +65,12 @@ class Site:
             both = (*sorted(current.by_name.items()), *sorted(current.target.items()))
             return repr((current.file.stage.name, [(name, r.checksum) for name, r in both]))
 
+        def devices() -> DeviceNumbers | None:
+            return device_numbers(node.follower.rings)
+
         users = partial(read_users_file, node.folder.users, node.store.world)
         cluster_id = node.cluster.cluster_id
-        return cls(node.store, cluster_id, node.secret, users, rings, node.epochs.request)
+        return cls(node.store, cluster_id, node.secret, users, rings, node.epochs.request, devices)
 
     def with_fixed_users(self) -> Site:
         """Return the site with its present users, for a process that reads them at a reload."""

@@ -63,11 +63,11 @@ async def test_what_the_primary_has_lost_is_set_aside(sites, monkeypatch, loss, 
     await b.follow(a)
     version, settings = exports.Exports._version, exports.Exports._settings
 
-    async def lost_version(self, container, subject, created):
+    async def lost_version(self, container, subject, *rest):
         if self._store is not a.store or (subject.name != "lost" and loss != "bucket"):
-            return await version(self, container, subject, created)
+            return await version(self, container, subject, *rest)
         if loss == "bucket":
-            return await version(self, None, subject, created)
+            return await version(self, None, subject, *rest)
         state = (older.changed, older[: exports.LOCATION_FIELD])
         return exports.State(*(exports.ZERO, None) if loss == "object" else state, container.latest)
 
