@@ -41,6 +41,7 @@ from storage.simulation.sites.imports import Imports
 from storage.simulation.sites.replication import BucketReplication
 from storage.simulation.sites.standby import Standby
 from storage.simulation.slowness import Slowness
+from storage.simulation.small_pages import SmallPages
 from storage.simulation.stalls import Stalls
 from storage.simulation.transitions import Transitions
 from storage.simulation.trash_watch import TrashWatch
@@ -92,6 +93,7 @@ ACTIVITIES: tuple[type[Activity], ...] = (
     WrongRows,
     Revocations,
     HealthWatch,
+    SmallPages,
 )
 """All that a run may have besides its plain clients, machine faults and device operators."""
 
