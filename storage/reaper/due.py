@@ -145,11 +145,7 @@ async def _settle(due: Due, store: Store, replica: LocalReplica, report: DueRepo
         report.reclaimed += await store.tiers.reclaim(account, TierObject(*fields), replaced)
         return True
     if due.kind == DueKind.RECLAIM_OBJECT:
-        account, container_name, name, version, changed = due.names
-        policy = int.from_bytes(due.subject[:POLICY_SIZE_BYTES])
-        is_settled = await store.deletions.reclaim(
-            (account, container_name, name), policy, version, Timestamp(changed)
-        )
+        is_settled = await _reclaim_tombstone(due, store)
     else:
         account, container_name, owner_id, name, timestamp = due.names
         is_settled = await store.containers.reclaim(
@@ -157,3 +153,19 @@ async def _settle(due: Due, store: Store, replica: LocalReplica, report: DueRepo
         )
     report.reclaimed += is_settled
     return is_settled
+
+
+async def _reclaim_tombstone(due: Due, store: Store) -> bool:
+    account, container_name, name, version, changed = due.names
+    policy = int.from_bytes(due.subject[:POLICY_SIZE_BYTES])
+    container = await store.recent_container(account, container_name)
+    if (
+        container is not None
+        and container.is_moving
+        and container.policy == policy
+        and await store.migration.may_have_copy(container, name, version)
+    ):
+        return False
+    return await store.deletions.reclaim(
+        (account, container_name, name), policy, version, Timestamp(changed)
+    )

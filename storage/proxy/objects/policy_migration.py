@@ -150,6 +150,26 @@ class NameMigration:
         if current is None or not current.is_visible:
             await self.carry(container, object_name)
 
+    async def may_have_copy(
+        self, container: ContainerRecord, object_name: str, version: bytes
+    ) -> bool:
+        """Return whether the new policy of a moving container may hold a copy of a version.
+
+        An interrupted attempt leaves such a copy. If the version is then deleted, its tombstone
+        must stay: the keeper finds only names that have records in the old policy.
+
+        Raises:
+            UnavailableError: too few devices answer.
+        """
+        name = self._writes.name(container.moved, object_name)
+        prefix = name.prefix
+        copies = await self._voters.read(
+            name.voters, lambda replica: replica.read(reads.VERSION, prefix, version), everyone=True
+        )
+        return len(copies) < len(name.voters) or any(
+            copy is not None and copy.is_visible for copy in copies.values()
+        )
+
     async def confirm_stage(self, container: ContainerRecord) -> None:
         """Check that no keeper has advanced a move, which may turn copies into the only data.
 
