@@ -64,7 +64,10 @@ class PartReclaimer:
             except ObjectMissingError as error:
                 # The parts are deleted on this verdict, so a quorum must confirm it.
                 current = await self._engine.object(bucket, key, record.version_id)
-                if current is not None and current.write_id == record.write_id:
+                if current is not None and (
+                    current.write_id == record.write_id
+                    or current.parts == upload_id  # a repeated completion has replaced it
+                ):
                     raise UnavailableError(f"{key}: its manifest cannot be read") from error
                 continue
             if manifest is not None and manifest.segments[0].name.startswith(prefix):
