@@ -213,7 +213,7 @@ class PartSweeper:
                     continue  # damaged; the audit counts it
                 if record is not None and self._is_ours(number, key, record):
                     return record
-                if seen == CONTAINERS_PER_ROUND:
+                if seen >= CONTAINERS_PER_ROUND:
                     return None
         self._key = b""
         return None
