@@ -3,22 +3,26 @@
 from __future__ import annotations
 
 import pytest
+import trio
 
 import storage.container.server
 from storage.duties.duty import free_duty
 from storage.model.container import ContainerRecord
 from storage.model.listing import Query
-from storage.model.mutation import Mutation, PutContainer, PutRow, WithdrawRow
+from storage.model.mutation import DropCollection, Mutation, PutContainer, PutRow, WithdrawRow
 from storage.model.sums import TABLE, Sum, read_sum
 from storage.model.version_rows import VersionQuery
 from storage.placement.epochs import Epochs
 from storage.placement.voters import Placement
 from storage.proxy.engine import Attributes, Versioning
 from storage.replica import reads
+from storage.replica.interface import ReplicaFailedError
 from storage.replicator import collection_return
 from storage.replicator.collection_return import CollectionReturn
 from storage.writer.recount import count_sums
+from tests.storage.duties.test_failing_items import broken, failed_items
 from tests.storage.memory_store import BytesBody, MemoryStore, build_ring, memory_store
+from tests.storage.pauses import paused
 from tests.storage.proxy.moving_env import ACCOUNT, CONTAINER, moving
 
 PLAIN = Attributes("text/plain", {}, {})
@@ -161,3 +165,67 @@ async def test_a_former_voter_that_missed_a_move_does_not_unlist_an_object(autoj
             await forget(memory, left)
             assert await env.names() == ["o"]
         assert rows_on(memory, left, container) == 0
+
+
+@pytest.fixture
+async def former(autojump_clock):
+    """A store whose device `left` has lost its vote on `container`."""
+    async with memory_store(devices=4, replicas=4) as env:
+        await env.store.create_container("a", "c", {})
+        env.container = await container_of(env)
+        await env.store.put_object(env.container, "o", PLAIN, BytesBody(b"x"))
+        await trio.sleep(1)
+        env.left = leave(env)
+        env.voter = env.devices[env.placement.container(env.hasher("a", "c"))[-1]].replica
+        yield env
+
+
+async def is_kept(env):
+    await forget(env, env.left)
+    return rows_on(env, env.left, env.container) > 0
+
+
+@pytest.mark.parametrize("is_missing", [False, True], ids=["outdated", "missing"])
+async def test_a_container_stays_until_every_voter_has_its_record(
+    former, is_missing, autojump_clock
+):
+    owner = former.hasher("a"), former.hasher("a", "c")
+    newer = former.container._replace(changed=former.clock.now())
+    put = PutContainer(*owner, newer, is_decided=True)
+    for replica in set(former.voters.replicas.values()) - {former.voter}:
+        await replica.take([put], 5)
+    if is_missing:
+        await former.voter.take([DropCollection(owner[1], former.container.latest)], 5)
+    assert await is_kept(former)
+    await former.voter.take([put], 5)
+    await forget(former, former.left)  # repairs the voter's rows
+    await trio.sleep(1)
+    assert not await is_kept(former)
+    assert rows_on(former, former.voter.number, former.container) == 1
+
+
+async def test_a_container_that_another_pass_has_dropped_is_skipped(former, autojump_clock):
+    async def slow_pass():
+        assert await forget(former, former.left) == 0
+
+    async with paused(slow_pass, CollectionReturn, "_return"):
+        assert not await is_kept(former)
+
+
+async def test_a_device_that_fails_before_the_deletion_ends_its_pass(former, autojump_clock):
+    async def failing_pass():
+        with pytest.raises(ReplicaFailedError, match="pulled"):
+            await forget(former, former.left)
+
+    local = former.devices[former.left].replica
+    async with paused(failing_pass, local, "take"):
+        local.failed = "pulled"
+    local.failed = None
+    assert not await is_kept(former)
+
+
+async def test_a_container_stays_if_its_check_fails_unexpectedly(former, autojump_clock):
+    former.voter.read = broken
+    items = await failed_items(former, lambda: forget(former, former.left))
+    assert former.hasher("a", "c").hex() in items
+    assert rows_on(former, former.left, former.container) == 1

@@ -14,6 +14,8 @@ from storage.replica.interface import ReadNotOfferedError
 from storage.replicator.handoff_return import HandoffReturn
 from storage.replicator.losses import record_loss
 from storage.replicator.obsolete import ObsoleteRecords
+from storage.writer.client import DeviceUnavailableError
+from tests.storage.pauses import paused
 from tests.storage.proxy.erasure.erasure_env import coded
 from tests.storage.proxy.erasure.test_resent_records import DATA, put, resend
 from tests.storage.reconstructor.reconstruction import RESENT_S_MAX, Keeper
@@ -129,3 +131,20 @@ async def test_the_trash_does_not_bring_back_a_failed_write_that_is_listed(env, 
     assert await env.former.read(reads.TRASH_PAGE, 0)
     await TrashReview(store, [env.former], Epochs(), free_duty(store.world.clock), 1).run_whole()
     assert await env.get("o") == b"rival"
+
+
+async def test_a_loss_that_is_accepted_before_the_proof_saves_the_last_copy(env, autojump_clock):
+    await leave_last_copy(env)
+    async with paused(lambda: hand_on(env), env.memory.store.collector, "collect"):
+        await record_loss(env.memory.store, env.voters[1])
+    assert await hand_on(env) == 3
+    assert await env.get("o") == DATA
+
+
+async def test_a_failed_write_that_cannot_be_dropped_is_not_handed_on(env, autojump_clock):
+    await leave_last_copy(env)
+    env.former.take = AsyncMock(side_effect=DeviceUnavailableError("its disk process restarts"))
+    assert await hand_on(env) == 0
+    del env.former.take
+    assert await hand_on(env) == 0
+    assert not await env.former.read(reads.RECORDS, env.prefix("o"))

@@ -1,16 +1,30 @@
 """Writes to a sharded container that only one device has, because their writer died."""
 
-import pytest
+from contextlib import suppress
+from unittest.mock import patch
 
+import pytest
+import trio
+
+from storage.model.container import VERSIONING
 from storage.model.due import ROW_PATIENCE_S
 from storage.model.errors import UnavailableError
 from storage.model.listing import Query
 from storage.model.mutation import PutObject, PutRow, Status
 from storage.model.version_rows import object_row
+from storage.proxy.registers.writes import Writes
 from storage.reaper.due import settle_due
 from tests.storage.memory_store import memory_store
-from tests.storage.proxy.test_owed_rows import notes_of
-from tests.storage.sharder.shard_steps import current, put, resharding, split, start
+from tests.storage.proxy.test_owed_rows import DiedError, notes_of
+from tests.storage.sharder.shard_steps import (
+    current,
+    names_in,
+    put,
+    resharding,
+    run_sharder,
+    split,
+    start,
+)
 
 HOUR_NS = 3600 * 10**9
 
@@ -85,3 +99,32 @@ async def test_failing_repairs_do_not_double_their_notes(memory):
         await run_expirer()
     assert notes_of(memory) == 0
     assert await listed_etag(memory.store) == "new"
+
+
+async def test_an_unfilled_device_keeps_its_note_of_a_missing_row(memory, autojump_clock):
+    store, root = memory.store, await current(memory.store)
+    with patch.object(Writes, "_follow", side_effect=DiedError):
+        for name in "bcdefg":
+            with suppress(DiedError):
+                await put(store, root, name)
+    await trio.sleep(ROW_PATIENCE_S + 1)
+    notes, replicas = notes_of(memory), list(memory.voters.replicas.values())
+    for replica in replicas:
+        replica.is_filled = False
+        await settle_due(memory.world, store, [replica])
+        replica.is_filled = True
+    assert notes_of(memory) == notes > 0
+    await settle_due(memory.world, store, replicas)
+    assert await names_in(store) == list("abcdefgx")
+
+
+async def test_the_sharder_tells_a_shard_of_a_switch_of_versioning(memory, autojump_clock):
+    store = memory.store
+    with patch.object(store.containers, "_publish_versioning"):  # the writer dies before this
+        await store.update_container("a", "c", {VERSIONING: "Enabled"})
+    root = await current(store)
+    (shard,) = store.records.router.route(root, "a").locations
+    assert (await store.trace_container("a", shard.name)).versioned_since < root.versioned_since
+    await run_sharder(memory)
+    assert (await store.trace_container("a", shard.name)).versioned_since == root.versioned_since
+    assert await names_in(store) == ["a", "x"]

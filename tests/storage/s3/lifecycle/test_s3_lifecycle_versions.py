@@ -70,3 +70,17 @@ async def test_a_delete_marker_with_nothing_behind_it_goes(
     assert (await worker.run_once()).removed == 1
     found = await tester.call("ListObjectVersions", Bucket=BUCKET)
     assert [marker["Key"] for marker in found["DeleteMarkers"]] == ["held"]
+
+
+async def test_a_rule_keeps_the_largest_allowed_number_of_versions(s3, tester, worker, monkeypatch):
+    monkeypatch.setattr("storage.s3.lifecycle.worker.NONCURRENT_KEPT_MAX", 2)
+    await make_bucket(tester)
+    enabled = {"Status": "Enabled"}
+    await tester.call("PutBucketVersioning", Bucket=BUCKET, VersioningConfiguration=enabled)
+    expiration = {"NoncurrentDays": 1, "NewerNoncurrentVersions": 2}
+    await set_rules(tester, rule(NoncurrentVersionExpiration=expiration))
+    ids = [(await tester.call("PutObject", Bucket=BUCKET, Key="a"))["VersionId"] for _ in range(5)]
+    pass_days(s3, 3)
+    await worker.run_once()
+    listing = await tester.call("ListObjectVersions", Bucket=BUCKET)
+    assert {version["VersionId"] for version in listing["Versions"]} == set(ids[-3:])
