@@ -15,7 +15,7 @@ from storage.model.sites import Subject
 from storage.node.site_record import Checkpoint
 from storage.proxy.agreement.quorum import Tally, majority
 from storage.replica import reads
-from storage.sites.coverage import Coverage, Quorums, RingBounds, coverage, may_hide_writes
+from storage.sites.coverage import QUEUED, Coverage, Quorums, RingBounds, coverage, may_hide_writes
 from storage.sites.site import DeviceNumbers, Site
 
 PAGE = 512
@@ -74,6 +74,7 @@ class ChangeFeed:
         # Even a device whose log was never opened needs an entry: it may vote, and then leave.
         tokens |= {device: before.tokens.get(device, "") for device in sorted(silent)}
         if devices is not None:
+            tokens |= dict.fromkeys(map(str, sorted(devices.queued - numbers)), QUEUED)
             tokens |= RingBounds(devices.next_device, min(size for _, size in quorums)).as_tokens()
         merged: dict[bytes, tuple[Subject, list[int]]] = {}
         for number in pages.keys() - closed.keys():

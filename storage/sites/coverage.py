@@ -5,7 +5,8 @@ consists of devices that are silent, or whose log has lost entries.
 
 The rings may have changed any number of times between two checkpoints. Device numbers are never
 reused, so the numbers that were assigned meanwhile reveal devices that have joined and left again.
-The number of copies never falls, so no quorum in between was smaller than those at both ends.
+The number of copies falls only in `atoll cluster recover`. The devices that it removes count as
+lost, which makes up for a quorum in between that was smaller than those at both ends.
 """
 
 from __future__ import annotations
@@ -20,6 +21,8 @@ GAP_MS_MAX: Final = 10_000
 """Without `RingBounds`: within this time, no device can join the rings and leave them unseen."""
 SILENCE_MS_MAX: Final = 120_000
 """How long to wait for silent devices after a ring change. They may never return."""
+QUEUED: Final = "queued"
+"""The token of a device that has a number, but still waits to join the rings."""
 _BOUNDS: Final = "rings"
 
 Quorums: TypeAlias = Collection[tuple[frozenset[str], int]]
@@ -38,7 +41,8 @@ class RingBounds(NamedTuple):
     """What a checkpoint records about the rings.
 
     It is stored among the tokens, because release 0.4.0 accepts no further field. A standby of that
-    release returns it unchanged, and a primary takes it for a lost device that has no vote.
+    release returns it unchanged. A primary of that release takes it for a lost device, which counts
+    only across a ring change, and may then cause a needless full comparison.
     """
 
     next_device: int
@@ -77,7 +81,9 @@ def _across_ring_change(
     if old is None or new is None or new.next_device < old.next_device:
         is_complete = len(lost | silent) < quorum and gap_ms <= GAP_MS_MAX
         return Coverage.COMPLETE if is_complete else Coverage.BROKEN
-    lost = lost | set(map(str, range(old.next_device, new.next_device)))
+    # A device that has joined keeps the token `QUEUED` for as long as it is silent.
+    queued = {device for device, token in now.tokens.items() if token == QUEUED} - silent
+    lost = (lost | set(map(str, range(old.next_device, new.next_device)))) - queued
     quorum = min(quorum, old.quorum_min)
     if len(lost | silent) < quorum:
         return Coverage.COMPLETE

@@ -28,7 +28,7 @@ from storage.sites.credentials import Credential, inherit
 from storage.sites.exports import Exports
 from storage.sites.lease import Lease
 from storage.sites.marks import MarkedPrimary
-from storage.sites.mirror import Mirror, PostponedError
+from storage.sites.mirror import Failure, Mirror, PostponedError, take_failure
 from storage.sites.protocol import PrimaryClient, ReplacedError, SiteReader
 from storage.sites.site import Site
 from storage.sites.walk import walk
@@ -40,7 +40,8 @@ BATCHES_AT_ONCE: Final = 2
 COPIES_AT_ONCE: Final = 8
 WAITING_MAX: Final = 4000
 WAITING_ENTRIES_MAX: Final = 16_000
-"""Further entries of waiting subjects stay in the logs, and are cleared by a later pass."""
+"""A waiting subject remembers log entries up to its equal share of this; a later pass finds the
+rest. Shares shrink as subjects arrive, so the total stays below nine times this number."""
 FAILURES_TOLERATED: Final = 3
 UNCONFIRMED_MS_MAX: Final = 600_000
 """A logged write that no majority shows for this long has failed."""
@@ -88,7 +89,6 @@ class Follower:
         self._scanning = trio.CancelScope()
         self._is_fenced = False
         self._waiting: dict[Subject, _Waiting] = {}
-        self._waiting_entries = 0
         self._copies = trio.CapacityLimiter(COPIES_AT_ONCE)
         self._done: list[tuple[bytes, Sequence[int]]] = []
         self._credentials = b""
@@ -133,7 +133,7 @@ class Follower:
             with isolate(name) as attempt:
                 await work()
             failures = failures + 1 if attempt.has_failed else 0
-            self._problems[name] = _describe(attempt.error, failures)
+            self._problems[name] = _describe(take_failure(attempt), failures)
             await trio.sleep_until(next_s)
 
     async def _pass(self) -> None:
@@ -225,7 +225,7 @@ class Follower:
                 self._postpone(change, scan)
         changes = [change for change in changes if change.subject not in self._waiting]
         subjects = list(dict.fromkeys(change.subject for change in changes))
-        results: dict[Subject, bytes | Exception] = {}
+        results: dict[Subject, bytes | Failure] = {}
 
         async def update(start: int) -> None:
             batch = subjects[start : start + BATCH]
@@ -250,11 +250,10 @@ class Follower:
         if scan is not None:
             waiting.hold_scan(scan)
         elif change.key not in waiting.changes:
-            if waiting.changes and self._waiting_entries >= WAITING_ENTRIES_MAX:
+            if len(waiting.changes) >= max(WAITING_ENTRIES_MAX // len(self._waiting), 1):
                 waiting.has_more = True
             else:
                 waiting.changes[change.key] = change
-                self._waiting_entries += 1
 
     async def _finish(self, subject: Subject, waiting: _Waiting) -> None:
         """Copy a subject until no change of it is left. Each success advances its checkpoint."""
@@ -266,20 +265,19 @@ class Follower:
                 waiting.is_rescanned = waiting.has_more = False
                 with isolate("the waiting changes") as attempt:
                     results = await self._mirror.update([subject], is_quick=False, is_hot=is_hot)
-            result = attempt.error or results[subject]
+            result = take_failure(attempt) or results[subject]
             if isinstance(result, bytes):
                 for change in changes:
                     if self._confirm(change, result, checkpoint.time_ms):
                         del waiting.changes[change.key]
-                        self._waiting_entries -= 1
                 if not (waiting.changes or waiting.is_rescanned or waiting.has_more):
                     del self._waiting[subject]
                     return
                 waiting.scan = waiting.scan if waiting.is_rescanned else None
                 waiting.checkpoint, waiting.problem, failures = checkpoint, "", 0
-            elif not isinstance(result, PostponedError):
+            elif result.kind is not PostponedError:
                 failures += 1
-                is_hot |= isinstance(result, ReplacedError)
+                is_hot = result.kind is ReplacedError  # one call may time out where pieces do not
                 if problem := _describe(result, failures):
                     waiting.problem = f"cannot copy {subject.path}: {problem}"
             await trio.sleep(min(INTERVAL_S * 2 ** min(failures, 10), RETRY_S_MAX))
@@ -295,5 +293,7 @@ class Follower:
         return is_confirmed
 
 
-def _describe(error: Exception | None, failures: int) -> str:
-    return "" if failures <= FAILURES_TOLERATED else str(error) or type(error).__name__
+def _describe(failure: Failure | None, failures: int) -> str:
+    if failure is None or failures <= FAILURES_TOLERATED:
+        return ""
+    return failure.message or failure.kind.__name__

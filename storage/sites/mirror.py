@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import aclosing, contextmanager, suppress
-from typing import Final
+from typing import Final, NamedTuple
 
 from atoll.concurrency import gather
 from atoll.features import FeatureUnavailableError
-from storage.duties.failures import isolate
+from storage.duties.failures import ItemAttempt, isolate
 from storage.importer.history import local_versions
 from storage.importer.source import SourceError
 from storage.model.container import READ_ONLY, TIMES, ContainerRecord
@@ -48,6 +48,19 @@ class PostponedError(Exception):
     """A subject takes long, or needs another attempt. This is no failure."""
 
 
+class Failure(NamedTuple):
+    """An error without its traceback, whose frames would keep whole payloads in memory."""
+
+    kind: type[Exception]
+    message: str = ""
+
+
+def take_failure(attempt: ItemAttempt) -> Failure | None:
+    """Remove the error from an attempt, with which it forms a reference cycle, and describe it."""
+    error, attempt.error = attempt.error, None
+    return None if error is None else Failure(type(error), str(error))
+
+
 @contextmanager
 def _as_source_error() -> Iterator[None]:
     """Report a setting that needs this site's upgrade as an expected failure, which is retried."""
@@ -74,8 +87,8 @@ class Mirror:
 
     async def update(
         self, subjects: Sequence[Subject], *, is_quick: bool, is_hot: bool = False
-    ) -> Mapping[Subject, bytes | Exception]:
-        """Return for each subject the primary's timestamp that it now has here, or an error.
+    ) -> Mapping[Subject, bytes | Failure]:
+        """Return for each subject the primary's timestamp that it now has here, or a failure.
 
         Args:
             is_quick: postpone whatever would delay the others.
@@ -84,7 +97,7 @@ class Mirror:
         Raises:
             StoreError: one of the sites is unavailable.
         """
-        results: dict[Subject, bytes | Exception] = dict.fromkeys(subjects, PostponedError())
+        results: dict[Subject, bytes | Failure] = dict.fromkeys(subjects, Failure(PostponedError))
         free = [subject for subject in results if subject not in self._busy]
         self._busy.update(free)
         try:
@@ -106,7 +119,7 @@ class Mirror:
                             results[subject] = states[subject].changed
                         else:
                             results[subject] = await self._settings(subject, is_quick)
-                    results[subject] = attempt.error or results[subject]
+                    results[subject] = take_failure(attempt) or results[subject]
 
             await gather(apply, free, WRITES_AT_ONCE)
         finally:
@@ -225,7 +238,9 @@ class Mirror:
         if values is None:  # while it has containers, the deletion of the last one comes here
             if account and not await store.list_containers(name, Query(1)):
                 await store.delete_account(name)
-        elif account is None or account.values != values:
+        else:
+            # Even without changes: this supersedes an interrupted deletion that only a minority
+            # has, which would otherwise spread later.
             await store.update_account(name, _changes(account.values if account else {}, values))
 
     async def _container(self, subject: Subject, remote: BucketState) -> None:

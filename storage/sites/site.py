@@ -20,10 +20,11 @@ from storage.s3.encryption.keyring import Keyring
 
 
 class DeviceNumbers(NamedTuple):
-    """Any device that votes from now on is `listed`, or has at least the number `next_device`."""
+    """Any device that votes from now on is `listed`, `queued`, or numbered from `next_device`."""
 
     listed: frozenset[int]
     next_device: int
+    queued: frozenset[int] = frozenset()
 
 
 def device_numbers(rings: Rings) -> DeviceNumbers | None:
@@ -34,7 +35,7 @@ def device_numbers(rings: Rings) -> DeviceNumbers | None:
     next_device = max(decode(ring.data).next_device_id for ring in all_rings)
     queued = (request.added.id for request in rings.file.queue if request.added)
     overtaken = (number for number in queued if number < next_device)
-    return DeviceNumbers(frozenset((*rings.devices, *overtaken)), next_device)
+    return DeviceNumbers(frozenset(rings.devices), next_device, frozenset(overtaken))
 
 
 @dataclass(frozen=True)

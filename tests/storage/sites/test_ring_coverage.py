@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 from itertools import product
+from types import SimpleNamespace
 
 import pytest
 import trio
@@ -14,7 +15,7 @@ from storage.simulation.faults import FaultInjector
 from storage.simulation.seeded import run_seeded
 from storage.sites.change_feed import ChangeFeed
 from storage.sites.coverage import GAP_MS_MAX, SILENCE_MS_MAX, Coverage, RingBounds, coverage
-from storage.sites.site import DeviceNumbers, Site
+from storage.sites.site import DeviceNumbers, Site, device_numbers
 from tests.storage.sites.two_sites import two_sites
 
 
@@ -90,3 +91,21 @@ async def test_a_device_that_leaves_without_ever_responding_counts_as_lost(autoj
     async with two_sites() as (a, _):
         first = await read(Checkpoint(), 0, 1)
         assert (await read(first.checkpoint, 0)).coverage is Coverage.BROKEN
+
+
+async def test_a_queued_device_counts_only_once_it_has_left_the_queue(monkeypatch, autojump_clock):
+    async def read(before, step, listed, queued):
+        ring = SimpleNamespace(data=SimpleNamespace(next_device_id=3 if step else 1))
+        file = SimpleNamespace(queue=[SimpleNamespace(added=SimpleNamespace(id=n)) for n in queued])
+        rings = SimpleNamespace(lost=(), by_name={"": ring}, other={}, file=file, devices=listed)
+        site = replace(a.site, rings=lambda: str(step), devices=lambda: device_numbers(rings))
+        return await ChangeFeed(site).read(before, b"", ())
+
+    monkeypatch.setattr("storage.sites.site.decode", lambda data: data)
+    async with two_sites() as (a, _):
+        page = await read(Checkpoint(), 0, [0], [1, 2])
+        for step in 1, 2:
+            page = await read(page.checkpoint, step, [0], [1, 2])
+            assert page.coverage is Coverage.COMPLETE
+        assert (await read(page.checkpoint, 3, [0, 1], [2])).coverage is Coverage.UNKNOWN
+        assert (await read(page.checkpoint, 3, [0], [2])).coverage is Coverage.BROKEN

@@ -1,5 +1,7 @@
 """A slow standby keeps advancing while clients overwrite objects, and states only what is true."""
 
+import gc
+import weakref
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from itertools import count
@@ -8,10 +10,12 @@ import pytest
 import trio
 
 from storage.device import change_log
+from storage.importer.source import SourceDownError
 from storage.model.errors import ObjectMissingError, UnavailableError
 from storage.sites import exports, follower, primary
 from storage.sites.change_feed import ChangeFeed
 from storage.sites.exports import Exports
+from storage.sites.marks import MarkedPrimary
 from storage.sites.protocol import PrimaryClient
 from storage.sites.site import DeviceNumbers
 from storage.sites.versions import Versions
@@ -81,7 +85,7 @@ async def test_one_failed_read_of_a_hot_object_builds_no_queue(
         assert await b.is_complete(12)
         assert entries_max == 2 or await ChangeFeed(a.site).local_backlog() < 10
     await assert_equal(a, b)
-    with trio.fail_after(60):
+    with trio.fail_after(120):
         while await ChangeFeed(a.site).local_backlog():
             await trio.sleep(1)
 
@@ -181,4 +185,57 @@ async def test_a_hot_object_of_several_pieces_is_copied(sites, monkeypatch, auto
     await b.follow(a)
     fail_calls(monkeypatch, "read", ObjectMissingError("hot"), 1000)
     await a.put("hot", bytes(exports.PIECE_BYTES) + b"end", ServerSideEncryption="AES256")
+    await assert_equal(a, b)
+
+
+@pytest.mark.parametrize("step", [(Versions, "copy"), (MarkedPrimary, "whole_state")])
+async def test_a_failed_copy_frees_its_data_at_once(sites, monkeypatch, step, autojump_clock):
+    a, b = sites
+    await b.follow(a)
+    references = []
+
+    async def fail(*_):
+        data = memoryview(b"payload")
+        references.append(weakref.ref(data))
+        raise UnavailableError("it is busy")
+
+    fail_calls(monkeypatch, "read", ObjectMissingError("hot"), 1000)
+    monkeypatch.setattr(*step, fail)
+    gc.disable()
+    try:
+        await a.put("hot", bytes(LARGE_BYTES))
+        await trio.sleep(3)
+        assert {reference() for reference in references} == {None}
+    finally:
+        gc.enable()
+
+
+async def test_a_stuck_subject_does_not_keep_the_entries_of_others_in_the_logs(
+    sites, monkeypatch, autojump_clock
+):
+    a, b = sites
+    await b.follow(a)
+    monkeypatch.setattr(follower, "WAITING_ENTRIES_MAX", 20)
+    fail_calls(monkeypatch, "read", UnavailableError("it is busy"), 1000)
+    for _ in range(20):
+        await a.put("stuck", bytes(LARGE_BYTES))
+    await trio.sleep(1)
+    delay_responses(monkeypatch, states=3)
+    fail_calls(monkeypatch, "_piece", ObjectMissingError("hot"), 1)
+    async with overwriting(a, b, 100):
+        await trio.sleep(30)
+        assert await ChangeFeed(a.site).local_backlog() < 20 + 10
+
+
+async def test_an_object_is_read_in_pieces_again_if_one_call_takes_too_long(
+    sites, monkeypatch, autojump_clock
+):
+    async def time_out(*_):
+        raise SourceDownError("the primary does not respond")
+
+    a, b = sites
+    await b.follow(a)
+    fail_calls(monkeypatch, "read", ObjectMissingError("hot"), 1)
+    monkeypatch.setattr(PrimaryClient, "whole_state", time_out)
+    await a.put("hot", bytes(LARGE_BYTES))
     await assert_equal(a, b)

@@ -1,0 +1,153 @@
+"""What a standby must keep in situations that the simulation reaches rarely or never."""
+
+from datetime import timedelta
+
+import pytest
+import trio
+
+from storage.model.errors import OutcomeUnknownError
+from storage.model.mutation import PutAccount
+from storage.model.sites import Subject
+from storage.sites import mirror
+from storage.sites.versions import Versions
+from tests.storage.sites import test_standby
+from tests.storage.sites.test_standby import CORS, assert_equal
+from tests.storage.sites.two_sites import VERSIONED, two_sites
+
+pytestmark = pytest.mark.slow
+sites = test_standby.sites
+
+ACCOUNT = "AUTH_test"
+
+
+async def test_an_account_is_deleted_only_after_its_last_bucket(sites, autojump_clock):
+    a, b = sites
+    await b.follow(a)
+    await a.store.delete_account(ACCOUNT)
+    await b.catch_up()
+    assert await b.store.accounts.find(ACCOUNT)
+    await a.store.delete_container(ACCOUNT, "photos")
+    await b.catch_up()
+    assert await b.store.accounts.find(ACCOUNT) is None
+
+
+async def test_a_bucket_that_was_replaced_unnoticed_keeps_nothing_old(sites, autojump_clock):
+    a, b = sites
+    await a.call("PutBucketVersioning", **VERSIONED)
+    await a.call("PutBucketCors", CORSConfiguration=CORS)
+    version = await a.put("key", b"old")
+    await b.follow(a)
+    a.is_cut = True
+    await a.call("DeleteObject", "key", VersionId=version)
+    await a.call("DeleteBucket")
+    await a.call("CreateBucket")
+    await a.put("key", b"new")
+    a.is_cut = False
+    await assert_equal(a, b)
+    assert await b.get("key") == b"new"
+
+
+async def test_an_interrupted_deletion_does_not_take_a_later_account(monkeypatch, autojump_clock):
+    async with two_sites(devices=3, replicas=3) as (a, b):
+        await a.store.update_account(ACCOUNT, {})
+        await b.follow(a)
+        devices = b.s3.memory.devices
+
+        async def reach_one_device(record):
+            mutation = PutAccount(b.store.hasher(ACCOUNT), record)
+            await b.store.records.context.voters.write({0: [mutation]}, [0])
+            devices[0].replica.failed, a.is_cut = "it is away", True
+            raise OutcomeUnknownError("too few devices confirmed it")
+
+        with monkeypatch.context() as patch:
+            patch.setattr(b.store.accounts, "_write", reach_one_device)
+            await a.store.delete_account(ACCOUNT)
+            await trio.sleep(2)
+        assert a.is_cut
+        await a.call("CreateBucket")
+        await a.put("key")
+        a.is_cut = False
+        await b.catch_up()
+        devices[0].replica.failed, devices[1].replica.failed = None, "it is away"
+        assert await b.store.accounts.find(ACCOUNT)
+        await assert_equal(a, b)
+
+
+async def test_a_locked_version_keeps_a_bucket_that_the_primary_lacks(sites, autojump_clock):
+    a, b = sites
+    await a.call("DeleteBucket")
+    await b.follow(a)
+    await b.operations.promote()
+    await a.call("CreateBucket", ObjectLockEnabledForBucket=True)
+    until = a.s3.now() + timedelta(days=1)
+    await a.put("locked", ObjectLockMode="COMPLIANCE", ObjectLockRetainUntilDate=until)
+    await a.put("unlocked")
+    await a.follow(b)
+    assert await a.keys() == ["locked"]
+    assert await a.get("locked") == b"data"
+    assert {entry.name async for _, entry in a.operations.recovered()} >= {"locked", "unlocked"}
+
+
+async def test_an_account_that_is_not_followed_keeps_its_bucket_and_the_name(sites, autojump_clock):
+    a, b = sites
+    await a.call("DeleteBucket")
+    other = b.s3.clients["other:admin"]
+    await other.call("CreateBucket", Bucket="photos")
+    await other.call("PutObject", Bucket="photos", Key="own", Body=b"own")
+    await b.follow(a, ACCOUNT)
+    await b.duty._follower._mirror.update([Subject("AUTH_other", "photos")], is_quick=False)
+    await a.call("CreateBucket")
+    assert not await b.is_complete(8)
+    assert "another account" in b.duty.lag().problem
+    assert (await other.call("GetObject", Bucket="photos", Key="own"))["Body"].read() == b"own"
+
+
+@pytest.mark.parametrize("is_versioned", [False, True])
+async def test_a_version_that_has_expired_only_here_is_copied_again(
+    sites, is_versioned, autojump_clock
+):
+    a, b = sites
+    if is_versioned:
+        await a.call("PutBucketVersioning", **VERSIONED)
+    await b.follow(a)
+    await a.put("key")
+    bucket = await a.store.container(ACCOUNT, "photos")
+    record = await a.store.object(bucket, "key")
+    expiring = {**record.system, "x-delete-at": str(a.site.now_ms() // 1000 + 5)}
+    await Versions(a.site).amend(bucket, record._replace(system=expiring))
+    await b.catch_up()
+    a.is_cut = True
+    await Versions(a.site).amend(bucket, record)
+    await trio.sleep(6)
+    a.is_cut = False
+    await assert_equal(a, b)
+    assert await b.get("key") == b"data"
+
+
+@pytest.mark.parametrize("lookup", ["container", "recent_container"])
+async def test_a_copy_is_repeated_if_its_bucket_is_missing_here(
+    sites, monkeypatch, lookup, autojump_clock
+):
+    a, b = sites
+    await b.follow(a)
+    find = getattr(b.store, lookup)
+
+    async def miss(account, name):
+        return None if name == "photos" else await find(account, name)
+
+    monkeypatch.setattr(mirror, "CONTAINERS_KNOWN_MAX", 0)
+    with monkeypatch.context() as patch:
+        patch.setattr(b.store, lookup, miss)
+        await a.call("PutBucketVersioning", **VERSIONED)
+        await a.put("key")
+        assert not await b.is_complete(2)
+    await assert_equal(a, b)
+
+
+async def test_a_comparison_finds_a_bucket_that_outlived_its_account(sites, autojump_clock):
+    a, b = sites
+    await a.store.delete_account(ACCOUNT)
+    await a.store.create_container(ACCOUNT, "photos", {})
+    await a.put("key")
+    await b.follow(a)
+    assert await b.get("key") == b"data"
