@@ -15,8 +15,8 @@ from storage.simulation.activity import RunContext
 from storage.simulation.cluster import Cluster
 from storage.simulation.inspection import expect
 from storage.simulation.procedure import PendingError, Procedure
+from storage.simulation.sites.recreating_tenant import RecreatingTenant
 from storage.simulation.sites.second import URL, WithSecondCluster
-from storage.simulation.tenant import Tenant
 from storage.sites.operations import Operations
 from storage.sites.site import Site
 
@@ -46,7 +46,7 @@ class Failover(WithSecondCluster, Procedure):
 
     def __init__(self, run: RunContext) -> None:
         super().__init__(run)
-        self._tenant = Tenant(self, run.random, ACCOUNT)
+        self._tenant = RecreatingTenant(self, run.random, ACCOUNT)
         self._primary, self._standby = self._main, self._second
         if run.draws("the main cluster follows", 0.5):
             self._primary, self._standby = self._standby, self._primary

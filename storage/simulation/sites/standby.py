@@ -25,9 +25,11 @@ from storage.simulation.faults import (
     LOGS_LOST,
     STANDBY_RESTORED,
 )
+from storage.simulation.procedure import FAILURES
 from storage.simulation.process import OperationCutError
 from storage.simulation.sites.failover import operate, pair
 from storage.simulation.sites.second import LINK_PHASE_S_MAX, WithSecondCluster
+from storage.simulation.sites.transient_account import TransientAccount
 from storage.sites.change_feed import ChangeFeed
 from storage.sites.operations import Operations
 
@@ -47,6 +49,7 @@ class Standby(WithSecondCluster):
         self._moments: list[tuple[int, int]] = []
         self._checked_ms = 0
         self._rollbacks = {Rollback.NONE}
+        self._transient = TransientAccount(run)
 
     @classmethod
     def is_wanted(cls, run: RunContext) -> bool:
@@ -55,6 +58,7 @@ class Standby(WithSecondCluster):
 
     async def prepare(self, day: int) -> None:
         """Start following. On the second day, the first comparison runs under faults."""
+        await self._fill_account()
         if day == self._first_day:
             self._start_second()
             await _retry(partial(pair, self._main, self._second, ()))
@@ -67,6 +71,7 @@ class Standby(WithSecondCluster):
         async with trio.open_nursery() as nursery:
             for work in (super().disturb, self._lose_logs, self._restore, self._record_moments):
                 nursery.start_soon(work)
+            nursery.start_soon(self._transient.run)
             while True:
                 await trio.sleep(INTERVAL_S)
                 with suppress(*_FAILURES):
@@ -74,8 +79,14 @@ class Standby(WithSecondCluster):
 
     async def finish(self) -> None:
         """Check that the sites become equal, and stop the standby."""
+        if self._run.draws("the followed account returns", 0.7):
+            await self._fill_account()
         await _retry(self._compare)
         self._stop_second()
+
+    async def _fill_account(self) -> None:
+        with suppress(*FAILURES):
+            await self._transient.fill()
 
     async def _lose_logs(self) -> None:
         while True:
@@ -128,6 +139,7 @@ class Standby(WithSecondCluster):
         checker.check_versions_listed(started, versions)
         for container_name, listed in etags.items():
             checker.listed(container_name, started, listed)
+        await self._transient.check(store, complete_ms)
         self._checked_ms = complete_ms
         self._run.outcomes["standby checked"] += 1
 
@@ -138,7 +150,7 @@ class Standby(WithSecondCluster):
             return f"it is complete up to {record.complete_ms}; {record.scan} {record.problem}"
         ours, theirs = [await operate(at, self._read) for at in (self._second, self._main)]
         if ours == theirs:
-            return ""
+            return await self._transient.compare(self._second)
         return f"only it has {sorted(ours - theirs)}, and it lacks {sorted(theirs - ours)}"
 
     async def _read(self, operations: Operations) -> set[str]:
