@@ -104,14 +104,11 @@ class TierObjects:
 
     async def is_unused(self, account: str, target: TierObject, replaced: bytes = b"") -> bool:
         """Return whether no record points to a tier object; see `reclaim`."""
-        owner = await self._owner(account, target)
-        return owner is None or not await self._may_be_used(owner, target, replaced)
-
-    async def _owner(self, account: str, target: TierObject) -> ContainerRecord | None:
-        """Return the container of the record as a majority has it, whatever its policy allows."""
         name_hash = self._hasher(account, target.owner_container)
         owner: ContainerRecord | None = await self._container_registers.newest(name_hash)
-        return owner if owner is not None and owner.alive else None
+        if owner is None:
+            return False  # a deletion leaves a record, so the bucket was lost and may come back
+        return not owner.alive or not await self._may_be_used(owner, target, replaced)
 
     async def _may_be_used(
         self, owner: ContainerRecord, target: TierObject, replaced: bytes

@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from storage.model.errors import OutcomeUnknownError, UnavailableError
-from storage.model.mutation import Authority, PutObject
+from storage.model.mutation import Authority, DropCollection, PutObject
 from storage.model.reserved import tier_of
 from storage.model.tiers import COMMIT_S_MAX, tier_object_of
 from storage.proxy.hidden_containers import purge_bucket
@@ -97,3 +97,13 @@ async def test_the_sweeper_skips_a_tier_container_that_is_purged_meanwhile(env, 
     async with paused(sweep_all, sweeper, "_sweep_tier"):
         await delete_bucket(env)
     assert not await tier_names(env.store, env.bucket)
+
+
+async def test_a_lost_bucket_keeps_its_tier_objects(env, autojump_clock):
+    record = await archive(env)
+    drop = DropCollection(env.memory.hasher(ACCOUNT, CONTAINER), (await env.container()).latest)
+    for device in env.memory.devices.values():
+        await device.replica.take([drop], 5)
+    assert await env.store.trace_container(ACCOUNT, CONTAINER) is None
+    assert not await env.store.tiers.reclaim(ACCOUNT, tier_object_of(record))
+    assert await tier_names(env.store, env.bucket)
