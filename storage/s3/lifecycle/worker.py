@@ -207,23 +207,18 @@ class Lifecycle:
         version: Version,
         calendar: Calendar,
     ) -> Rule | None:
-        """Return a rule that removes a version. Its tags are read only if a rule needs them."""
-        if any(rule.filter.has_size for rule in rules) and await self._lacks_size(bucket, entry):
-            rules = tuple(rule for rule in rules if not rule.filter.has_size)
+        """Return a rule that removes a version. Its record is read only if a rule needs it."""
         due = rule_that_ends(rules, version, calendar)
-        if due is not None or version.is_marker or not rules_on_tags(rules, version):
+        needs_record = rules_on_tags(rules, version) if due is None else due.filter.has_size
+        if version.is_marker or not needs_record:
             return due
         record = await self._engine.object(bucket, entry.name, entry.version)
         if record is None:
             return None
+        # A reference is listed with its own size if it has a body, or could not be followed.
+        if (is_link(record) or is_dynamic(record)) and version.size_bytes == record.size_bytes:
+            rules = tuple(rule for rule in rules if not rule.filter.has_size)
         return rule_that_ends(rules, version._replace(tags=tags_of(record)), calendar)
-
-    async def _lacks_size(self, bucket: ContainerRecord, entry: VersionEntry) -> bool:
-        """Return whether a size of 0 may only mean that a reference could not be followed."""
-        if entry.row is None or entry.row.size_bytes or entry.is_delete_marker:
-            return False
-        record = await self._engine.object(bucket, entry.name, entry.version)
-        return record is not None and (is_link(record) or is_dynamic(record))
 
     async def _remove(
         self,

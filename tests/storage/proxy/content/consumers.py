@@ -226,11 +226,11 @@ async def replication(stage):
     return await body_of(stage.s3, "copies", KEY)
 
 
-async def run_lifecycle(stage):
-    """Expires empty objects, and moves all others."""
+async def run_lifecycle(stage, below=1):
+    """Expires objects below a size, and moves all others."""
     transitions = [{"Days": 0, "StorageClass": "GLACIER"}]
     rules = [
-        {"Status": "Enabled", "Filter": {"ObjectSizeLessThan": 1}, "Expiration": {"Days": 1}},
+        {"Status": "Enabled", "Filter": {"ObjectSizeLessThan": below}, "Expiration": {"Days": 1}},
         {"Status": "Enabled", "Filter": {"ObjectSizeGreaterThan": 0}, "Transitions": transitions},
     ]
     for name in (BUCKET, SEGMENTS):

@@ -137,6 +137,15 @@ async def test_lifecycle_does_not_take_a_link_to_another_account_for_empty(stage
     assert await stage.store.object(await stage.container(), KEY) is not None
 
 
+async def test_lifecycle_does_not_take_a_manifests_body_for_its_data(stage, autojump_clock):
+    await kinds.replicated(stage, kinds.segments)
+    ok(await stage.swift("PUT", BUCKET, KEY, body=b"x", x_object_manifest=f"{SEGMENTS}/a/"))
+    await stage.bucket.put("small", b"x")
+    await run_lifecycle(stage, below=2)
+    assert await stage.bucket.get("small") == "NoSuchKey"
+    assert await stage.bucket.get(KEY) == DATA
+
+
 @pytest.mark.parametrize("header", ["x_symlink_target", "x_object_manifest"])
 async def test_a_nested_reference_is_empty_only_for_swift(stage, header, autojump_clock):
     await kinds.replicated(stage, kinds.dynamic)
