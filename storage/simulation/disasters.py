@@ -31,6 +31,8 @@ PAUSE_S_MAX = 12.0
 SKEW_S_MAX = 4.0
 CLOCK_ERRORS_S = (HOUR_S, 3 * DAY_S, 40 * DAY_S, -HOUR_S, -3 * DAY_S)
 CLOCK_OFF_S_MAX = 30.0
+CLOCK_RIGHT_S_MAX = 4.0
+"""A clock goes wrong early in the day, while the first stalled writes still wait."""
 SET_BACK_LOOK_S = 1.0
 FREE_BYTES = (0, 5000, 60_000, 150_000, 400_000)
 DUSK = 0.2
@@ -275,7 +277,7 @@ class Disasters:
         if self._faults.happens("clocks are skewed", 1.0):
             for machine in self._cluster.machines:
                 self._cluster.skew(machine, (2 * self._random.random() - 1) * SKEW_S_MAX)
-        await self._sleep(2 * self._pace_s)
+        await self._sleep(min(2 * self._pace_s, CLOCK_RIGHT_S_MAX))
         is_survived = len(self._cluster.alive) >= 3
         if is_survived and self._faults.happens(CLOCK_OFF, 0.7):
             machine = self._cluster.machine_of(self._unlucky)

@@ -55,6 +55,8 @@ LOOK_INTERVAL_S_MAX = 0.5
 # Sizes in bytes: inline, one block, several blocks.
 SIZES = (0, 16, 900, 1024, 1025, 20_000, 65_536, 65_537, 150_000)
 CODED_SIZE_BYTES = 20_000
+CODED_CLUSTER_SHARE = 0.8
+"""Replaces `CODED_SHARE` with several machines, where fragments can meet a wrong clock."""
 CODED_SHARE = 0.5
 """The share of erasure coded runs that write many fragments; other short runs may write none."""
 SPARE_NAME = (SPARE, "o")
@@ -135,7 +137,8 @@ def draw_mixture(random: Random, shape: Shape) -> Mixture:
     sizes = tuple(SIZES[random.randrange(len(SIZES))] for _ in range(3))
     pause_s_max = PAUSES_S_MAX[random.randrange(len(PAUSES_S_MAX))]
     operations = (*operations, "put", "get")
-    if shape.coded is not None and random.random() < CODED_SHARE:
+    coded_share = CODED_SHARE if shape.nodes == 1 else CODED_CLUSTER_SHARE
+    if shape.coded is not None and random.random() < coded_share:
         names = tuple((max(containers), name) for name in NAMES)
         operations += ("put",) * (len(operations) // 4)
         return Mixture(operations, names, is_owned, (CODED_SIZE_BYTES, sizes[0]), pause_s_max)

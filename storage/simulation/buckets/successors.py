@@ -6,9 +6,11 @@ from functools import partial
 
 import trio
 
+from storage.simulation.activity import RunContext
 from storage.simulation.buckets.client import POLICY
 from storage.simulation.buckets.session import NO_BUCKET, Request
 from storage.simulation.buckets.workload import Workload
+from storage.simulation.faults import DELETION_STALLS
 from storage.simulation.machine import SWIFT
 
 POLL_INTERVALS_S = (0.01, 0.05, 0.2, 0.5)
@@ -55,6 +57,11 @@ class RecreatedAccounts(_Successors):
     """An account is deleted with its contents, and created again before or while it is reaped."""
 
     account = "AUTH_transient"
+    plain_share = 0.7
+
+    def __init__(self, run: RunContext) -> None:
+        super().__init__(run)
+        run.cluster.faults.kinds.add(DELETION_STALLS)  # only a stalled reaper can be overtaken
 
     async def run_round(self) -> None:
         """Delete the account, and usually write to it again, also under an earlier key."""
@@ -70,3 +77,4 @@ class RecreatedAccounts(_Successors):
             await client.pause(REAPER_S_MAX)
             keys = [key for key, _ in bucket.objects]  # a stalled reaper has listed these
             await self._fill(client.choose(*keys) if keys and client.chance(0.85) else "")
+            await client.pause(REAPER_S_MAX)  # the next deletion would excuse a loss
