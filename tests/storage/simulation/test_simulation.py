@@ -9,7 +9,7 @@ import random
 import subprocess
 import sys
 from dataclasses import replace
-from functools import cache
+from functools import cache, partial
 
 import pytest
 import trio
@@ -25,11 +25,11 @@ from storage.proxy.engine import Attributes, BytesBody
 from storage.simulation import cli, run, sweep
 from storage.simulation.activity import RunContext
 from storage.simulation.buckets.activity import Buckets, draw_workloads
-from storage.simulation.buckets.successors import RecreatedBuckets
+from storage.simulation.buckets.successors import RecreatedAccounts, RecreatedBuckets
 from storage.simulation.checker import Checker, ViolationError, payload_bytes
 from storage.simulation.cluster import HOUR_S, SHAPES, Cluster
 from storage.simulation.doors.exchange import ACCOUNT
-from storage.simulation.faults import DATA, PACK_KINDS, STANDBY_RESTORED, FaultInjector
+from storage.simulation.faults import CLOCK_OFF, DATA, PACK_KINDS, STANDBY_RESTORED, FaultInjector
 from storage.simulation.operators import Operators
 from storage.simulation.patches import Patch, PlantedError
 from storage.simulation.planted import BUGS, planted
@@ -305,8 +305,13 @@ class SkippedError(Exception):
     """The seed lacks the activity that a bug needs."""
 
 
-def recreates_buckets(context: RunContext) -> bool:
-    return Buckets.is_wanted(context) and RecreatedBuckets in draw_workloads(context)
+def has_workload(kind, context: RunContext) -> bool:
+    return Buckets.is_wanted(context) and kind in draw_workloads(context)
+
+
+def has_fragments_and_wrong_clocks(context: RunContext) -> bool:
+    shape = context.cluster.shape
+    return bool(shape.coded) and shape.nodes > 1 and CLOCK_OFF in context.cluster.faults.kinds
 
 
 def restores_a_site(context: RunContext) -> bool:
@@ -315,15 +320,21 @@ def restores_a_site(context: RunContext) -> bool:
     return Failover.is_wanted(context) and Failover.restores(context)
 
 
-NEEDS = {"purged-successor": recreates_buckets, "unnoticed-restore": restores_a_site}
+NEEDS = {
+    "overtaken-mover": lambda context: context.cluster.shape.has_moves,
+    "hasty-reaper": partial(has_workload, RecreatedAccounts),
+    "trusted-clock": has_fragments_and_wrong_clocks,
+    "purged-successor": partial(has_workload, RecreatedBuckets),
+    "unnoticed-restore": restores_a_site,
+}
 """Seeds without these are not started, to save time. They count as runs that found nothing."""
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("bug", ["overtaken-mover", "hasty-reaper", "trusted-clock", *NEEDS])
+@pytest.mark.parametrize("bug", NEEDS)
 def test_a_former_loss_of_data_is_found_without_its_scenario(bug: str) -> None:
     def draw_or_skip(real, context):
-        if bug in NEEDS and not NEEDS[bug](context):
+        if not NEEDS[bug](context):
             raise SkippedError
         return real(context)
 
