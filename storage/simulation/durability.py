@@ -104,11 +104,21 @@ class Durability(Activity):
                 return
 
     def _was_whole(self, commit: Commit, record: ObjectRecord) -> bool:
-        """Return false if a fault, and not the commit, has caused a loss."""
+        """Return false if a fault, and not the commit, has caused a loss.
+
+        That includes a replacement which only a journal's replay has stored, unseen by this check.
+        """
         before = Stored(self._cluster, without=commit)
         name_hash = self._cluster.hasher(record.account, record.container, record.name)
         versions = before.versions(name_hash, self._policies[name_hash])
-        return not self._find_loss(before, name_hash, record, versions)
+        replaced_on: defaultdict[int, set[int]] = defaultdict(set)
+        for (policy, device), copy in versions.get(record.version_id, {}).items():
+            if _replaces(copy, record):
+                replaced_on[policy].add(device)
+        return not self._find_loss(before, name_hash, record, versions) and not any(
+            before.has_majority(policy, name_hash, devices.__contains__)
+            for policy, devices in replaced_on.items()
+        )
 
     def _has_container(self, record: ObjectRecord) -> bool:
         """Return false for what a deleted container or bucket has left; it goes in any order."""
@@ -143,10 +153,7 @@ class Durability(Activity):
                     return ""
         # Faults may leave one copy, which a write in progress may replace. If that write is
         # undone, the commit that removes it reports the loss.
-        is_being_replaced = any(
-            copy.changed > record.changed and not (copy.is_data and is_same_payload(copy, record))
-            for copy in copies.values()
-        )
+        is_being_replaced = any(_replaces(copy, record) for copy in copies.values())
         return "" if is_being_replaced and loss in (RECORD, PAYLOAD) else loss
 
     def _find_payload_loss(
@@ -179,3 +186,7 @@ class Durability(Activity):
         if target is None:
             return b""
         return self._cluster.hasher(record.account, target.container, target.name)
+
+
+def _replaces(copy: ObjectRecord, record: ObjectRecord) -> bool:
+    return copy.changed > record.changed and not (copy.is_data and is_same_payload(copy, record))

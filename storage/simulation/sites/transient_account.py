@@ -88,7 +88,7 @@ class TransientAccount:
     async def _call(self, step: Callable[[Store], Awaitable[None]]) -> None:
         name = step.__name__[1:]
         self._run.note(ACCOUNT, f"{name} starts")
-        await self._run.cluster.any_worker().call(step)
+        await self._run.cluster.any_worker().request(step)
         self._run.note(ACCOUNT, f"{name} is done")
         self._run.outcomes[f"standby: {name}"] += 1
 
