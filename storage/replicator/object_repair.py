@@ -51,7 +51,7 @@ LARGE_FILES_AT_ONCE = 1
 """With its read-ahead, it keeps network and disk busy."""
 LARGE_SIZE_BYTES = 1024 * 1024
 _PULLED = Branch("replicator: a record was brought to a device that lacked it")
-_ALONE = Branch("replicator: a write that only one peer holds was finished or taken back")
+_ALONE = Branch("replicator: a write that no majority holds was finished or taken back")
 
 
 class ObjectRepair:
@@ -235,7 +235,7 @@ class ObjectRepair:
     async def _sort_out(
         self, span: Span, differing: Sequence[NameDigest]
     ) -> dict[bytes, bytes | None]:
-        """Settle writes that only the peer holds, so that they are finished or taken back.
+        """Settle writes that no majority holds, so that they are finished or taken back.
 
         A plain copy could bring such a record to a majority without its listing rows, and then
         nobody would notice that these are missing. There is one exception: if the device is waiting
@@ -276,7 +276,7 @@ class ObjectRepair:
                 if span.is_arriving or span.others:
                     await self._settle_young(span, one)
                 continue
-            if (span.others or is_filled) and not known[one]:
+            if (span.others or is_filled) and not (known[one] and is_decided):
                 _ALONE.reached()
                 outcome = await self._settle(span, one)
                 if outcome != "settled":

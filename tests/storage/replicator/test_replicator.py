@@ -222,9 +222,10 @@ async def test_a_promise_does_not_keep_out_what_a_majority_has(payload: bytes) -
         assert await read_at(env, 2, "o") == payload
 
 
-async def test_an_old_version_comes_to_a_majority_in_spite_of_a_promise() -> None:
+@pytest.mark.parametrize("replicas", [3, 4, 5])
+async def test_an_old_version_comes_to_a_majority_in_spite_of_a_promise(replicas) -> None:
     """Two newer ones are all that readers ask for; so none of them leads a round for it."""
-    async with memory_store(devices=3, replicas=3) as env:
+    async with memory_store(devices=replicas, replicas=replicas) as env:
         await env.store.create_container("AUTH_a", "c", {})
         container = await env.store.container("AUTH_a", "c")
         assert container is not None
@@ -237,11 +238,11 @@ async def test_an_old_version_comes_to_a_majority_in_spite_of_a_promise() -> Non
             await env.devices[0].replica.read(reads.RECORDS, prefix), key=lambda one: one.created
         )
         forget = WithdrawObject(0, name_hash, oldest.write_id, oldest.changed)
-        for number in (1, 2):
+        for number in range(replicas // 2, replicas):
             await env.devices[number].replica.take([forget], 5.0)
             await env.devices[number].replica.commit([Promise(prefix, env.clock.now())], 5.0)
         pass_time(env, 60)
-        for number in (1, 2):
+        for number in range(replicas // 2, replicas):
             assert (await replicator_of(env, number).run_once()).records_failed == 0
         for device in env.devices.values():
             assert len(await device.replica.read(reads.RECORDS, prefix)) == 3
