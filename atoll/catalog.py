@@ -8,7 +8,7 @@ from typing import NamedTuple
 from urllib.parse import urlsplit
 
 
-class Place(NamedTuple):
+class CatalogEndpoint(NamedTuple):
     """An address of a service in the catalogue.
 
     Attributes:
@@ -47,12 +47,14 @@ class CatalogEntry:
     path: str = ""
     aliases: tuple[str, ...] = ()
 
-    def places(self, url: str, public_url: str = "", admin_url: str = "") -> Iterator[Place]:
+    def places(
+        self, url: str, public_url: str = "", admin_url: str = ""
+    ) -> Iterator[CatalogEndpoint]:
         """Yield the service's catalogue entries, given its addresses."""
         public = f"{public_url}{self.path}" if public_url else ""
         admin = f"{admin_url}{self.path}" if admin_url else ""
         for type_ in (self.type, *self.aliases):
-            yield Place(type_, self.name, f"{url}{self.path}", public, admin)
+            yield CatalogEndpoint(type_, self.name, f"{url}{self.path}", public, admin)
 
 
 class NodeUrls(NamedTuple):
@@ -62,7 +64,9 @@ class NodeUrls(NamedTuple):
     store: str
 
 
-def node_catalog(catalog: Iterable[Place], store_url: str, node: NodeUrls) -> dict[str, str]:
+def node_catalog(
+    catalog: Iterable[CatalogEndpoint], store_url: str, node: NodeUrls
+) -> dict[str, str]:
     """Return another node's URL for each of this node's own; configured public URLs stay."""
     urls = {}
     for place in catalog:

@@ -11,7 +11,7 @@ from typing import Final
 from urllib.parse import urlsplit
 from zlib import crc32
 
-from atoll.catalog import Place
+from atoll.catalog import CatalogEndpoint
 
 ADDRESS: Final = "169.254.169.254"
 STORE: Final = "storage"
@@ -30,7 +30,7 @@ def guest_url(name: str) -> str:
     return f"http://{ADDRESS}:{STORE_PORT}" if name == STORE else f"http://{SERVICES_HOST}/{name}"
 
 
-def guest_catalog(catalog: Iterable[Place], store_url: str) -> dict[str, str]:
+def guest_catalog(catalog: Iterable[CatalogEndpoint], store_url: str) -> dict[str, str]:
     """Return the guests' URL for each URL that the cloud itself enters into the catalogue."""
     urls: dict[str, str] = {}
     for place in catalog:

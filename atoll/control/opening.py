@@ -12,7 +12,7 @@ from sqlalchemy import Connection, Executable
 from starlette.requests import Request
 
 from atoll.bus import Body, Message
-from atoll.catalog import Place
+from atoll.catalog import CatalogEndpoint
 from atoll.config import Config, ServerSettings
 from atoll.control.addresses import (
     STORE,
@@ -238,7 +238,7 @@ def _catalog(
     services: Mapping[str, Service[Any]],
     urls: Mapping[str, str],
     config: Config,
-) -> Iterable[Place]:
+) -> Iterable[CatalogEndpoint]:
     """Yield the catalogue entries of each service and of the store."""
     others = (config[ControlSettings].public_url, url_of_administrators(config))
     for name, service in services.items():

@@ -10,7 +10,7 @@ from typing import TypeVar
 import trio
 
 from atoll.bus import Bus
-from atoll.catalog import NodeUrls, Place
+from atoll.catalog import CatalogEndpoint, NodeUrls
 from atoll.config import Config
 from atoll.errors import RefusedError
 from atoll.exposures import ExposureSource
@@ -80,7 +80,7 @@ class ServiceContext:
     others: Mapping[str, object]
     operations: Operations
     stopping: trio.Event
-    catalog: Sequence[Place]
+    catalog: Sequence[CatalogEndpoint]
     quotas: Mapping[str, Mapping[str, int]]
     purge: Callable[[str], Awaitable[None]]
     tables: Database | None = None

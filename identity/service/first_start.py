@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from itertools import pairwise
 
-from atoll.catalog import Place
+from atoll.catalog import CatalogEndpoint
 from identity.credentials.passwords import FOR_MACHINES, hash_secret
 from identity.defaults import ADMIN, DEFAULT_DOMAIN_ID, DEMO, Passwords
 from identity.driver.query import where
@@ -26,7 +26,7 @@ def prepare(
     tx: Transaction,
     passwords: Passwords,
     region_id: str,
-    places: Iterable[Place],
+    places: Iterable[CatalogEndpoint],
     quotas: Mapping[str, Mapping[str, int]],
 ) -> None:
     """Create what a cloud needs, if it is missing, and enter the services into the catalog.
@@ -71,7 +71,7 @@ def _create_first_users(tx: Transaction, passwords: Passwords) -> None:
 
 
 def _register_endpoints(
-    tx: Transaction, region_id: str, place: Place, *, is_new_region: bool
+    tx: Transaction, region_id: str, place: CatalogEndpoint, *, is_new_region: bool
 ) -> None:
     """Enter a service's address into the catalog, unless an operator decided otherwise."""
     services = SERVICES.list(tx, where(type=place.type))

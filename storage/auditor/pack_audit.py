@@ -12,7 +12,7 @@ from itertools import islice
 
 from atoll.branch import Branch
 from atoll.world import DiskError, Threads, UnreadableError
-from storage.device.pack_format import Place
+from storage.device.pack_format import PackLocation
 from storage.device.pack_index import find_place, read_state, walk_entries, walk_packs
 from storage.device.payload import PayloadFolder, describe_image, has_trailer, is_intact
 from storage.device.references import TABLES, Reference, find_reference, references
@@ -29,7 +29,7 @@ SEARCH_PAGE = 1000
 ANONYMOUS_MAX = 50_000
 _SEQUENCE_BYTES = 4
 _SEARCHED = Branch("audit: the index was searched for the owner of a damaged entry")
-_Entry = tuple[bytes, Place]
+_Entry = tuple[bytes, PackLocation]
 
 
 def range_of_pack(pack: bytes) -> int:
@@ -158,7 +158,7 @@ class PackAudit:
                 damaged.append(((name, place), image))
         return damaged
 
-    async def _report(self, name: bytes, place: Place, image: memoryview) -> bool:
+    async def _report(self, name: bytes, place: PackLocation, image: memoryview) -> bool:
         description = describe_image(image) if has_trailer(image, place.seal) else {}
         with self._index.snapshot() as snapshot:
             current = find_place(snapshot, name)

@@ -10,7 +10,7 @@ from typing_extensions import Buffer
 
 from atoll.branch import Branch
 from atoll.world import BlockFile, DiskError, UnreadableError
-from storage.device.pack_format import FIXED_HEADER_BYTES, Entry, Place, encode_header, scan
+from storage.device.pack_format import FIXED_HEADER_BYTES, Entry, PackLocation, encode_header, scan
 from storage.device.pack_index import PackUpdates, read_state, read_totals
 from storage.device.payload import PayloadFolder, is_intact
 from storage.model.index import Snapshot
@@ -109,7 +109,7 @@ class PackAppender:
         file = self._file or self._create()
         header_bytes = FIXED_HEADER_BYTES + len(name) + len(note)
         offset, image_bytes = self._end + header_bytes, len(memoryview(image)) + len(trailer)
-        place = Place(self.pack, offset, image_bytes, header_bytes, size_bytes, seal)
+        place = PackLocation(self.pack, offset, image_bytes, header_bytes, size_bytes, seal)
         entry = Entry(name, note, place)
         self._end = self.sizes[self.pack] = place.end
         self._is_synced = False

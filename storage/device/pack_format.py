@@ -32,7 +32,7 @@ _HEADER_BYTES_MAX: Final = FIXED_HEADER_BYTES + 2 * 255
 _SEARCH_BYTES: Final = 64 * 1024
 
 
-class Place(NamedTuple):
+class PackLocation(NamedTuple):
     """Where a payload is in a pack.
 
     Attributes:
@@ -63,7 +63,7 @@ class Entry(NamedTuple):
 
     name: bytes
     note: bytes
-    place: Place
+    place: PackLocation
 
 
 def encode_header(entry: Entry) -> bytes:
@@ -101,7 +101,7 @@ def _decode_header(data: bytes, pack: bytes, start: int) -> Entry | None:
     _, name_bytes, note_bytes, image_bytes, size_bytes, seal = fields
     name_end = FIXED_HEADER_BYTES + name_bytes
     end = name_end + note_bytes
-    place = Place(pack, start + end, image_bytes, end, size_bytes, seal)
+    place = PackLocation(pack, start + end, image_bytes, end, size_bytes, seal)
     entry = Entry(data[FIXED_HEADER_BYTES:name_end], data[name_end:end], place)
     return entry if encode_header(entry) == data[:end] else None
 

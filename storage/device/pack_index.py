@@ -18,7 +18,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from storage.device.pack_format import PACK_ID_BYTES, Place
+from storage.device.pack_format import PACK_ID_BYTES, PackLocation
 from storage.model import seal
 from storage.model.index import Batch, Snapshot, walk
 from storage.model.tuples import tuple_of
@@ -66,11 +66,11 @@ class Totals(NamedTuple):
         return max(0, self.size_bytes - self.live_bytes)
 
 
-def find_place(snapshot: Snapshot, name: bytes) -> Place | None:
+def find_place(snapshot: Snapshot, name: bytes) -> PackLocation | None:
     """Return the place of a payload, if it is packed. Its absence is not proven."""
     key = NAMES + name
     value = snapshot.get(TABLE, key)
-    return None if value is None else tuple_of(Place, seal.unpack(TABLE, key, value))
+    return None if value is None else tuple_of(PackLocation, seal.unpack(TABLE, key, value))
 
 
 def read_state(snapshot: Snapshot, pack: bytes) -> PackState:
@@ -102,7 +102,9 @@ def walk_sparse_packs(snapshot: Snapshot, level_max: int) -> Iterator[bytes]:
         yield key[-PACK_ID_BYTES:]
 
 
-def walk_entries(snapshot: Snapshot, pack: bytes, offset: int = 0) -> Iterator[tuple[bytes, Place]]:
+def walk_entries(
+    snapshot: Snapshot, pack: bytes, offset: int = 0
+) -> Iterator[tuple[bytes, PackLocation]]:
     """Yield the names and places of a pack's live entries from an offset on, in disk order."""
     for key, body in walk(snapshot, TABLE, _entry_key(pack, offset), _ENTRIES + pack):
         name = seal.unpack_body(body)
@@ -137,7 +139,7 @@ class PackUpdates:
         self.has_queued = False
         self.orphaned_bytes = 0
 
-    def add(self, name: bytes, place: Place) -> None:
+    def add(self, name: bytes, place: PackLocation) -> None:
         """Store the place of a payload; an earlier entry of it becomes garbage."""
         self.remove(name)
         self._change(place.pack, place.end, place.entry_bytes)
@@ -145,7 +147,7 @@ class PackUpdates:
         self._put(NAMES + name, place)
         self._put(_entry_key(place.pack, place.offset), name)
 
-    def remove(self, name: bytes) -> Place | None:
+    def remove(self, name: bytes) -> PackLocation | None:
         """Turn the entry of a payload into garbage; return its place, if it had one."""
         place = find_place(self._batch, name)
         if place is not None:

@@ -30,7 +30,7 @@ from typing_extensions import Buffer
 
 from atoll.buffers import allocate
 from atoll.world import Disk, DiskError, File, FileTooLargeError, UnreadableError, read_file
-from storage.device.pack_format import PACK_ID_BYTES, PACKED_BYTES_MAX, Place
+from storage.device.pack_format import PACK_ID_BYTES, PACKED_BYTES_MAX, PackLocation
 from storage.device.pack_index import find_place
 from storage.model.blocks import BLOCK_SIZE_BYTES
 from storage.model.index import Index, IndexFailedError
@@ -122,7 +122,7 @@ class PayloadFolder:
                 packs.append(bytes.fromhex(name))
         return [pack for pack in packs if len(pack) == PACK_ID_BYTES]
 
-    def place(self, name: bytes) -> Place | None:
+    def place(self, name: bytes) -> PackLocation | None:
         """Return where a payload is now, if it is packed; raises DiskError."""
         if self.index is None:
             return None
@@ -137,10 +137,10 @@ class PayloadFolder:
         place = self.place(name)
         return self._path_at(name, place), 0 if place is None else place.offset
 
-    def _path_at(self, name: bytes, place: Place | None) -> Path:
+    def _path_at(self, name: bytes, place: PackLocation | None) -> Path:
         return self.path(name) if place is None else self.pack_path(place.pack)
 
-    def _follow(self, name: bytes, place: Place | None) -> tuple[File, Place | None]:
+    def _follow(self, name: bytes, place: PackLocation | None) -> tuple[File, PackLocation | None]:
         """Open the file of a payload, which may have been moved since its place was read."""
         while True:
             try:
@@ -150,7 +150,7 @@ class PayloadFolder:
                 if place == tried:
                     raise
 
-    def _pin(self, name: bytes) -> tuple[File, Place | None]:
+    def _pin(self, name: bytes) -> tuple[File, PackLocation | None]:
         """Open the file of a payload. Its bytes stay until that is closed, even if deleted."""
         now = self.place(name)
         while True:
@@ -210,7 +210,7 @@ class PayloadFolder:
             with suppress(FileNotFoundError, UnreadableError):  # the reader handles these
                 self.read_image(place)
 
-    def read_image(self, place: Place) -> memoryview:
+    def read_image(self, place: PackLocation) -> memoryview:
         """Return the unverified image at a place, or as much of it as the pack has.
 
         If the entry is no longer live, it may have been replaced by zeros.
@@ -218,7 +218,7 @@ class PayloadFolder:
         path = self.pack_path(place.pack)
         return memoryview(self.disk.read_range(path, place.offset, place.image_bytes))
 
-    def read_packed(self, name: bytes, last_place: Place) -> bytes:
+    def read_packed(self, name: bytes, last_place: PackLocation) -> bytes:
         """Return a whole packed payload, verified. It raises what `open` does."""
         try:
             image = self.read_image(last_place)
@@ -248,7 +248,7 @@ class PayloadFolder:
         except DiskError:
             return False
 
-    def is_entry_damaged(self, place: Place, seal: bytes) -> bool:
+    def is_entry_damaged(self, place: PackLocation, seal: bytes) -> bool:
         """Like `is_damaged`, for a whole entry. Only the writer knows that it does not move."""
         try:
             return not is_intact(self.read_image(place), seal)
@@ -257,7 +257,7 @@ class PayloadFolder:
         except DiskError:
             return False
 
-    def set_entry_aside(self, place: Place, name: bytes) -> None:
+    def set_entry_aside(self, place: PackLocation, name: bytes) -> None:
         """Copy a damaged entry's image into quarantine, durably."""
         with suppress(FileNotFoundError):
             self.disk.replace(self.quarantine / name.hex(), bytes(self.read_image(place)))
@@ -487,7 +487,7 @@ def _trailer(table: bytes, size_bytes: int, description: dict[str, Any]) -> byte
     return checked + xxhash.xxh3_128_digest(checked)
 
 
-def _read_image(file: File, place: Place) -> memoryview:
+def _read_image(file: File, place: PackLocation) -> memoryview:
     """Read an image, and close its pack."""
     try:
         image = memoryview(bytearray(place.image_bytes))
@@ -497,7 +497,7 @@ def _read_image(file: File, place: Place) -> memoryview:
 
 
 def _reader(
-    file: File, path: Path, size_bytes: int, seal: bytes, place: Place | None
+    file: File, path: Path, size_bytes: int, seal: bytes, place: PackLocation | None
 ) -> PayloadReader:
     """Return a reader that owns the file, or close it."""
     try:

@@ -113,13 +113,13 @@ def add(
     """
     from atoll.data_folder import DataFolder
     from storage.data_folder import StorageFolder
-    from storage.fleet.devices import Place, add_device, prepare_device
+    from storage.fleet.devices import DeviceSpec, add_device, prepare_device
     from storage.fleet.preview import ask_spaces
     from storage.node.report import ask_supervisor
 
     async def work(running: Running) -> None:
         status = await ask_supervisor(running.world, DataFolder(running.data))("status")
-        location = Place(
+        location = DeviceSpec(
             weight=1.0 if weight is None else weight,
             region=region,
             zone=zone,

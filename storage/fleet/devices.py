@@ -233,7 +233,7 @@ def change_class(running: Running, number: int, device_class: str | None) -> tup
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Place:
+class DeviceSpec:
     """Where a new device is, as far as the operator says.
 
     Attributes:
@@ -252,7 +252,7 @@ class Place:
 
 
 def add_device(
-    running: Running, place: Place, spaces: Mapping[int, DeviceSpace] | None = None
+    running: Running, place: DeviceSpec, spaces: Mapping[int, DeviceSpace] | None = None
 ) -> tuple[int, Change]:
     """Plan a new device of this node; return its number and the change. Creates no folder yet.
 
@@ -338,7 +338,7 @@ def _first_device(node: Node, number: int, listen: str) -> Device:
     )
 
 
-def device_like(sibling: Device, number: int, place: Place) -> Device:
+def device_like(sibling: Device, number: int, place: DeviceSpec) -> Device:
     """Return a new device on the same node as an existing one."""
     return Device(
         id=number,

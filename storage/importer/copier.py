@@ -45,7 +45,7 @@ from storage.s3.configuration import Configurations
 from storage.s3.encryption.asked import Asked
 from storage.s3.encryption.by_default import EncryptionByDefault
 from storage.s3.encryption.keyring import Keyring
-from storage.s3.encryption.seal import Mode, Place
+from storage.s3.encryption.seal import Mode, ObjectAddress
 from storage.s3.encryption.sealing import PLAIN, Plain, Sealing
 from storage.swift.large_objects.slo_manifest import manifest_etag
 from storage.swift.large_objects.static_large import NESTED
@@ -279,6 +279,6 @@ class _Copy:
         default = EncryptionByDefault(Configurations(self._store), keyring, world)
         sealing = await default.of_new(container, name)
         if sealing is PLAIN and description.is_encrypted:
-            place = Place(container.account, container.name, name)
+            place = ObjectAddress(container.account, container.name, name)
             return Sealing(Asked(Mode.CLUSTER), place, keyring, world)
         return sealing

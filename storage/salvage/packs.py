@@ -15,7 +15,7 @@ import msgpack
 
 from atoll.world import UnreadableError
 from storage.device.journal import Change
-from storage.device.pack_format import Entry, Place, scan
+from storage.device.pack_format import Entry, PackLocation, scan
 from storage.device.pack_index import (
     NAMES,
     PREFIXES,
@@ -50,7 +50,7 @@ def find_candidates(view: Snapshot, payloads: PayloadFolder) -> Iterator[Change]
     packs = payloads.list_packs()
     existing = set(packs)
     for key, body in walk(view, TABLE, NAMES, NAMES):
-        if (place := Place(*unpack_body(body))).pack in existing:
+        if (place := PackLocation(*unpack_body(body))).pack in existing:
             yield _candidate(key[len(NAMES) :], place)
     for pack_id in packs:
         indexed_bytes = read_state(view, pack_id).size_bytes
@@ -62,7 +62,7 @@ def find_candidates(view: Snapshot, payloads: PayloadFolder) -> Iterator[Change]
                 yield FRAGMENTS, fragment.key, encode_fragment(fragment)
 
 
-def _candidate(name: bytes, place: Place) -> Change:
+def _candidate(name: bytes, place: PackLocation) -> Change:
     key = _CANDIDATES + bytes([len(name)]) + name + place.seal
     return TABLE, key, pack(key, (name, place))
 
@@ -88,7 +88,7 @@ def _intact_entries(payloads: PayloadFolder, pack_id: bytes, start: int) -> Iter
                 start += PAGE_BYTES - start % PAGE_BYTES
 
 
-def _read(payloads: PayloadFolder, place: Place) -> memoryview | None:
+def _read(payloads: PayloadFolder, place: PackLocation) -> memoryview | None:
     with suppress(UnreadableError):
         if is_intact(image := payloads.read_image(place), place.seal):
             return image
@@ -116,7 +116,7 @@ def index_candidates(index: Index, payloads: PayloadFolder) -> None:
                 for name, seal in page:
                     prefix = _CANDIDATES + bytes([len(name)]) + name + seal
                     for _, body in islice(walk(view, TABLE, prefix, prefix), 1):
-                        updates.add(name, Place(*unpack_body(body)[1]))
+                        updates.add(name, PackLocation(*unpack_body(body)[1]))
                 updates.finish()
 
 
@@ -126,7 +126,7 @@ def find_orphans(view: Snapshot) -> Iterator[Change]:
         yield TABLE, key, None
         name, place = unpack_body(body)
         if find_place(view, name) is None:
-            orphan = _ORPHANS + Place(*place).pack + name
+            orphan = _ORPHANS + PackLocation(*place).pack + name
             yield TABLE, orphan, pack(orphan, place)
 
 
@@ -141,7 +141,7 @@ def extract_orphans(index: Index, payloads: PayloadFolder, target: Path) -> None
         with index.snapshot() as view:
             orphans, state = list(walk(view, TABLE, prefix, prefix)), read_state(view, pack_id)
         for key, body in orphans:
-            if (image := _read(payloads, Place(*unpack_body(body)))) is not None:
+            if (image := _read(payloads, PackLocation(*unpack_body(body)))) is not None:
                 disk.replace(target / key[len(prefix) :].hex(), bytes(image))
         if orphans:
             with index.batch() as batch:

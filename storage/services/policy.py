@@ -20,7 +20,7 @@ from storage.s3.access.decision import caller_of
 from storage.s3.access.gate import POLICY, read_policy
 from storage.s3.access.service_access import KeyPrincipal
 from storage.s3.configuration import Configurations
-from storage.s3.encryption.seal import Mode, place_of, seal_of
+from storage.s3.encryption.seal import Mode, address_of, seal_of
 from storage.s3.objects.key_access import access_to
 from storage.services.answers import answering
 
@@ -88,7 +88,7 @@ def _check_principal(
     arns = Resource(bucket, record.container, record.name).arns
     needed = [Access("s3:GetObject", arn) for arn in arns]
     if (seal := seal_of(record.system)) and seal.mode is Mode.KMS:
-        needed.append(access_to(DECRYPT, seal, place_of(record), region, account))
+        needed.append(access_to(DECRYPT, seal, address_of(record), region, account))
     for access in needed:
         if not principal.allows(access):
             who = f"User: {principal.arn} is not authorized to perform: {access.action}"

@@ -9,7 +9,7 @@ import trio
 from atoll.errors import OperatorError
 from atoll.world import DiskError, Random
 from ring import RingInputError
-from storage.fleet.devices import Place, add_device, change_weight, prepare_device
+from storage.fleet.devices import DeviceSpec, add_device, change_weight, prepare_device
 from storage.fleet.mover import PATIENCE_S
 from storage.fleet.proof import prove_whole
 from storage.fleet.removal import cancel_change, plan_removal
@@ -234,6 +234,6 @@ def _remove(number: int) -> _Command:
 
 
 async def _add(running: Running) -> None:
-    number, change = add_device(running, Place(weight=1.0))
+    number, change = add_device(running, DeviceSpec(weight=1.0))
     prepare_device(running, number)
     await change.begin()

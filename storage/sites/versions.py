@@ -25,7 +25,7 @@ from storage.proxy.manifest import Manifest, Segment
 from storage.proxy.objects.amendments import Amendments
 from storage.proxy.objects.grafts import Graft
 from storage.proxy.policy_moves import change_at_home
-from storage.s3.encryption.seal import place_of
+from storage.s3.encryption.seal import address_of
 from storage.s3.encryption.sealing import Upload
 from storage.sites.data_keys import resealed
 from storage.sites.exports import payload_size
@@ -105,7 +105,9 @@ class Versions:
 
         def upload_of(source: State, system: Mapping[str, str] | None = None) -> Upload:
             record = ObjectRecord(*source.value)
-            reseal = partial(resealed, self._site.keyring, record, source.data_key, place_of(local))
+            reseal = partial(
+                resealed, self._site.keyring, record, source.data_key, address_of(local)
+            )
             system = _without(record.system if system is None else system, _OF_WRITE) | reseal()
             return Upload(
                 Attributes(record.content_type, record.metadata, system),

@@ -19,7 +19,7 @@ from storage.model.errors import PayloadLostError, UnavailableError
 from storage.model.master_keys import CONTENT_KEY
 from storage.model.object import SEAL
 from storage.s3.encryption.keyring import Keyring
-from storage.s3.encryption.seal import Mode, Place, Seal, seal_of
+from storage.s3.encryption.seal import Mode, ObjectAddress, Seal, seal_of
 from storage.s3.errors import S3Error
 from storage.volume.catalog.register import Encryption, Register
 from storage.volume.errors import DamagedError, MissingKeyError
@@ -52,7 +52,7 @@ class DataKeys:
 
     def wrap(self, key: bytes, purpose: str) -> str:
         """Return a key, encrypted with the newest master key and bound to its purpose."""
-        seal, place = Seal(Mode.CLUSTER, self._random.randbytes(16)), Place("", "", purpose)
+        seal, place = Seal(Mode.CLUSTER, self._random.randbytes(16)), ObjectAddress("", "", purpose)
         try:
             return Keyring(self._secrets()).wrap(seal, place, key).to_system()[SEAL]
         except S3Error as error:
@@ -78,7 +78,9 @@ class DataKeys:
         if (seal := _parse(wrapped)) is None:
             raise DamagedError(f"the key of {subject} has an unknown format")
         try:
-            return seal.unwrap(Keyring(self._secrets()).master(seal), Place("", "", purpose))
+            return seal.unwrap(
+                Keyring(self._secrets()).master(seal), ObjectAddress("", "", purpose)
+            )
         except UnavailableError as error:
             raise MissingKeyError(f"{subject} is encrypted, and {error}") from error
         except (S3Error, PayloadLostError) as error:

@@ -11,7 +11,7 @@ from atoll.branch import Branch
 from atoll.log import get_logger
 from atoll.world import DiskError, DiskFullError
 from storage.device.pack_appender import PackAppender
-from storage.device.pack_format import Place
+from storage.device.pack_format import PackLocation
 from storage.device.pack_index import read_state, walk_entries, walk_sparse_packs
 from storage.device.payload import PayloadDamagedError, PayloadFolder, is_intact
 from storage.device.transaction import Transaction
@@ -41,7 +41,7 @@ Transact = Callable[[Callable[[Transaction], object]], None]
 
 class _Live(NamedTuple):
     name: bytes
-    place: Place
+    place: PackLocation
     image: memoryview
 
 
@@ -174,7 +174,7 @@ class Compaction:
 
     def _read(self, snapshot: Snapshot, pack: bytes) -> list[_Live]:
         """Return the first live entries of a pack."""
-        runs: list[list[tuple[bytes, Place]]] = []
+        runs: list[list[tuple[bytes, PackLocation]]] = []
         end = size_bytes = 0
         for name, place in islice(walk_entries(snapshot, pack), STEP_ENTRIES):
             if size_bytes >= STEP_BYTES or len(runs) >= STEP_SEEKS:
@@ -186,7 +186,7 @@ class Compaction:
             size_bytes, end = size_bytes + place.end - end, place.end
         return [entry for run in runs for entry in self._read_run(pack, run)]
 
-    def _read_run(self, pack: bytes, places: list[tuple[bytes, Place]]) -> list[_Live]:
+    def _read_run(self, pack: bytes, places: list[tuple[bytes, PackLocation]]) -> list[_Live]:
         start = places[0][1].offset
         span = self._read_span(pack, start, places[-1][1].end - start)
         entries: list[_Live] = []

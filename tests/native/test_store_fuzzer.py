@@ -8,7 +8,7 @@ import msgpack
 import pytest
 
 from native.store import Status
-from storage.device.pack_format import Place
+from storage.device.pack_format import PackLocation
 from storage.model.fragments import Fragment
 from storage.model.object import FRAGMENTS, PAYLOAD, Location, ObjectRecord, Where
 from storage.proxy.manifest import Manifest, Segment
@@ -46,7 +46,9 @@ def record(size_bytes, where, **changes):
 
 
 def place(size_bytes):
-    return entry(msgpack.packb(Place(bytes(8), 0, len(image(size_bytes)), 0, size_bytes, SEAL)))
+    return entry(
+        msgpack.packb(PackLocation(bytes(8), 0, len(image(size_bytes)), 0, size_bytes, SEAL))
+    )
 
 
 def response(call, size_bytes=0, data=b"", is_inline=False, status=Status.READY):

@@ -6,7 +6,7 @@ import pytest
 import trio
 from sqlalchemy import update
 
-from atoll.catalog import Place
+from atoll.catalog import CatalogEndpoint
 from atoll.config import Config
 from atoll.guest_access import client_address, guest_catalog, relay_source
 from atoll.metrics.access import ScrapeAccess
@@ -28,8 +28,10 @@ def test_a_relayed_guest_is_not_a_local_client():
 
 
 def test_the_catalog_leads_guests_to_the_relay():
-    nova = Place("compute", "nova", "https://h:80801/compute/v2.1", "https://p/compute/v2.1")
-    swift = Place("object-store", "swift", "https://h:8080/v1/AUTH_$(project_id)s")
+    nova = CatalogEndpoint(
+        "compute", "nova", "https://h:80801/compute/v2.1", "https://p/compute/v2.1"
+    )
+    swift = CatalogEndpoint("object-store", "swift", "https://h:8080/v1/AUTH_$(project_id)s")
     assert guest_catalog([nova, swift], "https://h:8080") == {
         nova.url: "http://169.254.169.254:5000/compute/v2.1",
         nova.public_url: "http://169.254.169.254:5000/compute/v2.1",

@@ -9,7 +9,7 @@ from storage.s3.configuration import Configurations, pointer_of
 from storage.s3.encryption.asked import Asked
 from storage.s3.encryption.default import KIND, default_encryption
 from storage.s3.encryption.keyring import Keyring
-from storage.s3.encryption.seal import Mode, Place
+from storage.s3.encryption.seal import Mode, ObjectAddress
 from storage.s3.encryption.sealing import PLAIN, Plain, Sealing
 from storage.s3.errors import S3Error
 
@@ -40,7 +40,7 @@ class EncryptionByDefault:
             asked = default.asked if default and default.asked else asked
         if asked is None:
             return PLAIN
-        place = Place(bucket.account, bucket.name, name)
+        place = ObjectAddress(bucket.account, bucket.name, name)
         try:
             return Sealing(asked, place, self._keyring, self._world, shows_md5=True)
         except S3Error as error:

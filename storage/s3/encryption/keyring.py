@@ -32,7 +32,7 @@ from storage.model.errors import SealedError, UnavailableError
 from storage.model.object import SEAL, ObjectRecord
 from storage.proxy.engine import Payload
 from storage.s3.encryption.payload import DecryptedPayload
-from storage.s3.encryption.seal import Mode, Place, Seal, place_of, seal_of
+from storage.s3.encryption.seal import Mode, ObjectAddress, Seal, address_of, seal_of
 from storage.s3.encryption.segments import KEY_SIZE_BYTES, SegmentCipher
 from storage.s3.errors import S3Error
 
@@ -148,7 +148,7 @@ class Keyring:
         """
         self.master(seal if seal.wrapped_key else self._renewed(seal))
 
-    def wrap(self, seal: Seal, place: Place, data_key: bytes) -> Seal:
+    def wrap(self, seal: Seal, place: ObjectAddress, data_key: bytes) -> Seal:
         """Return a seal with a data key under the newest version; raises as `master`."""
         seal = self._renewed(seal)
         master = self.master(seal)
@@ -168,7 +168,7 @@ class Keyring:
         try:
             if (seal.key_version or _FIRST_VERSION) >= self._renewed(seal).key_version:
                 return None
-            place = place_of(record)
+            place = address_of(record)
             return self.wrap(seal, place, seal.unwrap(self.master(seal), place)).to_system()[SEAL]
         except S3Error as error:
             raise SealedError(f"the key {self.name_of(seal)} is missing or disabled") from error
@@ -238,7 +238,7 @@ def decrypting(record: ObjectRecord, seal: Seal, master: bytes) -> Callable[[Pay
     Raises:
         PayloadLostError: the data key cannot be decrypted.
     """
-    cipher = SegmentCipher(seal.unwrap(master, place_of(record)), seal.object_id)
+    cipher = SegmentCipher(seal.unwrap(master, address_of(record)), seal.object_id)
     return lambda stored: DecryptedPayload(stored, record.size_bytes, cipher)
 
 

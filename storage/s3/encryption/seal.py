@@ -40,8 +40,8 @@ class Mode(StrEnum):
     """The customer has it, and sends it with every request."""
 
 
-class Place(NamedTuple):
-    """The place of an object. A part has the place of its future object.
+class ObjectAddress(NamedTuple):
+    """The address of an object. A part has the address of its future object.
 
     Attributes:
         account: storage account.
@@ -99,7 +99,7 @@ class Seal(NamedTuple):
         kept = {name: value for name, value in fields.items() if value}
         return {SEAL: json.dumps(kept, separators=(",", ":"))}
 
-    def wrap(self, master: bytes, place: Place, data_key: bytes) -> Seal:
+    def wrap(self, master: bytes, place: ObjectAddress, data_key: bytes) -> Seal:
         """Return the seal with the encrypted data key.
 
         Args:
@@ -112,7 +112,7 @@ class Seal(NamedTuple):
         wrapping = AESGCM(_derive(master, _WRAPPING, self.object_id))
         return self._replace(wrapped_key=wrapping.encrypt(_NONCE, data_key, self._bound(place)))
 
-    def unwrap(self, master: bytes, place: Place) -> bytes:
+    def unwrap(self, master: bytes, place: ObjectAddress) -> bytes:
         """Return the data key.
 
         Raises:
@@ -135,7 +135,7 @@ class Seal(NamedTuple):
         """
         return _derive(customer_key, _CHECKING, self.object_id)
 
-    def _bound(self, place: Place) -> bytes:
+    def _bound(self, place: ObjectAddress) -> bytes:
         """Return the data that the encrypted data key is bound to."""
         place = place._replace(bucket=self.bucket) if self.bucket else place
         facts = (VERSION, self.mode, self.kms_key, self.context, *place)
@@ -168,16 +168,16 @@ def seal_of(system: Mapping[str, str]) -> Seal | None:
     )
 
 
-def place_of(record: ObjectRecord) -> Place:
+def address_of(record: ObjectRecord) -> ObjectAddress:
     """Return the place that an object's encrypted data key is bound to."""
     return place_in(record.account, record.container, record.name)
 
 
-def place_in(account: str, container: str, name: str) -> Place:
+def place_in(account: str, container: str, name: str) -> ObjectAddress:
     """Return the place of an object or part with this stored name."""
     if is_reserved(container):
-        return Place(account, bucket_of_parts(container) or container, upload_of(name)[0])
-    return Place(account, container, name)
+        return ObjectAddress(account, bucket_of_parts(container) or container, upload_of(name)[0])
+    return ObjectAddress(account, container, name)
 
 
 def _derive(key: bytes, purpose: bytes, object_id: bytes) -> bytes:

@@ -12,7 +12,7 @@ from storage.s3.encryption.asked import CONTEXT, Asked, seal_headers
 from storage.s3.encryption.customer import CustomerKey
 from storage.s3.encryption.keyring import Keyring
 from storage.s3.encryption.payload import EncryptedBody
-from storage.s3.encryption.seal import Mode, Place, Seal
+from storage.s3.encryption.seal import Mode, ObjectAddress, Seal
 from storage.s3.encryption.segments import (
     KEY_SIZE_BYTES,
     OBJECT_ID_SIZE_BYTES,
@@ -76,7 +76,7 @@ class Sealing:
     def __init__(
         self,
         asked: Asked,
-        place: Place,
+        place: ObjectAddress,
         keyring: Keyring,
         world: World,
         *,

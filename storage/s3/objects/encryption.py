@@ -18,7 +18,7 @@ from storage.s3.encryption.asked import (
 )
 from storage.s3.encryption.customer import OF_SOURCE, OWN, CustomerHeaders, read_customer_key
 from storage.s3.encryption.default import KIND, default_encryption
-from storage.s3.encryption.seal import Mode, Place, seal_of
+from storage.s3.encryption.seal import Mode, ObjectAddress, seal_of
 from storage.s3.encryption.sealing import PLAIN, Plain, Sealing
 from storage.s3.errors import Header, S3Error
 from storage.s3.objects.key_access import authorize_decryption, authorize_key
@@ -180,5 +180,5 @@ class Encryption:
             raise S3Error("InvalidRequest", _NEEDS_TLS)
 
 
-def _place(request: Request) -> Place:
-    return Place(request.existing.account, request.existing.name, request.key)
+def _place(request: Request) -> ObjectAddress:
+    return ObjectAddress(request.existing.account, request.existing.name, request.key)

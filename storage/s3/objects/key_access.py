@@ -17,14 +17,16 @@ from storage.s3.access.global_keys import Situation
 from storage.s3.access.service_access import KeyPrincipal
 from storage.s3.encryption.asked import Asked
 from storage.s3.encryption.keyring import bare_id
-from storage.s3.encryption.seal import Mode, Place, Seal, place_of, seal_of
+from storage.s3.encryption.seal import Mode, ObjectAddress, Seal, address_of, seal_of
 from storage.s3.errors import S3Error
 from storage.s3.policy import ARN_PREFIX
 from storage.s3.request import Request
 from storage.s3.services import Services
 
 
-def access_to(action: str, seal: Seal | Asked, place: Place, region: str, account: str) -> Access:
+def access_to(
+    action: str, seal: Seal | Asked, place: ObjectAddress, region: str, account: str
+) -> Access:
     """Return the use of an object's master key by a caller from the account with this id."""
     arn = ARN_PREFIX + (place.bucket if seal.bucket_key else f"{place.bucket}/{place.key}")
     context = {**(json.loads(b64decode(seal.context)) if seal.context else {}), "aws:s3:arn": arn}
@@ -33,7 +35,7 @@ def access_to(action: str, seal: Seal | Asked, place: Place, region: str, accoun
 
 
 def authorize_key(
-    services: Services, request: Request, action: str, seal: Seal | Asked, place: Place
+    services: Services, request: Request, action: str, seal: Seal | Asked, place: ObjectAddress
 ) -> None:
     """Raise S3Error if the caller's policies deny an action on an object's master key."""
     key, settings = request.access_key, services.settings
@@ -54,7 +56,7 @@ def authorize_decryption(services: Services, request: Request, record: ObjectRec
     """Raise S3Error if a request needs an object's data key, and may not decrypt it."""
     is_plain_head = request.method == "HEAD" and b"x-amz-checksum-mode" not in request.headers
     if not is_plain_head and (seal := seal_of(record.system)):
-        authorize_key(services, request, DECRYPT, seal, place_of(record))
+        authorize_key(services, request, DECRYPT, seal, address_of(record))
 
 
 async def authorize_segments(services: Services, request: Request, content: ObjectContent) -> None:

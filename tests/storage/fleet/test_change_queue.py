@@ -11,7 +11,7 @@ from ring import RingInputError
 from storage.device.space import DeviceSpace
 from storage.fleet import mover, queue_duty
 from storage.fleet.change_watch import wait_for_rest
-from storage.fleet.devices import Place, add_device, change_class, device_like, prepare_device
+from storage.fleet.devices import DeviceSpec, add_device, change_class, device_like, prepare_device
 from storage.fleet.health import check_rings
 from storage.fleet.removal import cancel_change, plan_removal
 from storage.fleet.status import rings_lines
@@ -44,7 +44,7 @@ def queued(rings, *requests):
 
 
 def addition(rings, sibling=0):
-    device = device_like(rings.devices[sibling], next_number(rings), Place(weight=100.0))
+    device = device_like(rings.devices[sibling], next_number(rings), DeviceSpec(weight=100.0))
     return ChangeRequest(title=f"add device {device.id}", added=device)
 
 
@@ -212,7 +212,7 @@ def test_a_queued_drain_waits_until_its_data_fits(resume, monkeypatch, force):
 def test_the_queue_survives_a_power_cut_of_all_nodes(resume):
     async def request(running):
         await set_class(running, 0)
-        number, change = add_device(running, Place(weight=1.0))
+        number, change = add_device(running, DeviceSpec(weight=1.0))
         prepare_device(running, number)
         await submit(running, change)
         await submit(running, await plan_removal(running, [2], print))

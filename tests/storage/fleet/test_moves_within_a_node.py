@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from storage.fleet.devices import Change, Place, device_like, prepare_device
+from storage.fleet.devices import Change, DeviceSpec, device_like, prepare_device
 from storage.node.running import Running
 from storage.placement.rings_file import Stage
 from storage.placement.weights import OVERLOAD
@@ -30,7 +30,7 @@ def test_the_change_resumes_when_the_node_returns(monkeypatch, is_emptied, victi
 
         def edit(builder):
             builder.set_overload(OVERLOAD)  # as in a real cluster: it keeps replicas apart
-            builder.put_device(device_like(host.rings.devices[victim], NEW, Place(weight=1.0)))
+            builder.put_device(device_like(host.rings.devices[victim], NEW, DeviceSpec(weight=1.0)))
             builder.set_weight(victim, 0 if is_emptied else 0.001)
 
         async def add(_):

@@ -41,7 +41,7 @@ async def add_heavy_device(scene):
 
     async def add(_):
         running = Running(worker.process.world, DATA.root, worker.machine.config, worker.node)
-        number, change = devices.add_device(running, devices.Place(weight=1000, zone=9))
+        number, change = devices.add_device(running, devices.DeviceSpec(weight=1000, zone=9))
         devices.prepare_device(running, number)
         await change.begin()
         return number

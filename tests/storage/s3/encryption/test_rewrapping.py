@@ -13,7 +13,7 @@ from storage.proxy.registers.recorder import Recorder
 from storage.proxy.system_containers import ensure_container
 from storage.s3.encryption.keyring import CLUSTER_KEY, Keyring, MasterKey
 from storage.s3.encryption.node_keys import install_keys
-from storage.s3.encryption.seal import Mode, Place, Seal, seal_of
+from storage.s3.encryption.seal import Mode, ObjectAddress, Seal, seal_of
 from storage.services.account import StoredAccount
 from storage.volume.keys import DataKeys, metadata_for
 from tests.storage.s3.s3_harness import memory_store
@@ -141,7 +141,9 @@ async def test_a_revoked_key_inside_an_object_is_refused(rig, autojump_clock):
 @pytest.mark.parametrize("key", ["aws/s3", "alias/own"])
 def test_kms_keys_can_be_revoked(key):
     keyring = Keyring([bytes(32), NEW], {"own": MasterKey({1: NEW, 2: NEW})})
-    seal = seal_of(keyring.wrap(Seal(Mode.KMS, b"id", key), Place("", "", ""), NEW).to_system())
+    seal = seal_of(
+        keyring.wrap(Seal(Mode.KMS, b"id", key), ObjectAddress("", "", ""), NEW).to_system()
+    )
     old, new = (keyring.fingerprints(keyring.name_of(seal), version) for version in (1, 2))
     assert seal.fingerprint in new - old
 

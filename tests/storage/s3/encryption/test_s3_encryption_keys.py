@@ -16,10 +16,10 @@ from storage.s3.encryption.keyring import (
     parse_keys,
     read_key_file,
 )
-from storage.s3.encryption.seal import Mode, Place, Seal, seal_of
+from storage.s3.encryption.seal import Mode, ObjectAddress, Seal, seal_of
 from storage.s3.errors import S3Error
 
-PLACE = Place("AUTH_test", "bucket", "key")
+PLACE = ObjectAddress("AUTH_test", "bucket", "key")
 ID = bytes(range(16))
 DATA_KEY = bytes(range(32))
 ONE, TWO = b"1" * 32, b"2" * 32
@@ -34,7 +34,7 @@ def test_a_data_key_opens_where_it_belongs_and_nowhere_else() -> None:
     kept = seal_of(wrapped.to_system())
     assert kept == wrapped
     assert kept.unwrap(ONE, PLACE) == DATA_KEY
-    others = [PLACE._replace(**{field: "other"}) for field in Place._fields]
+    others = [PLACE._replace(**{field: "other"}) for field in ObjectAddress._fields]
     wrong = [(kept, TWO, PLACE), *((kept, ONE, other) for other in others)]
     changes = ({"context": ""}, {"object_id": bytes(16)}, {"mode": Mode.CLUSTER})
     wrong += ((kept._replace(**changed), ONE, PLACE) for changed in changes)
