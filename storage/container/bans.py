@@ -33,7 +33,7 @@ def read_bans(snapshot: Snapshot, start: bytes) -> BanPage:
         if seen == PROMISES_MAX:
             return BanPage(bans, bytes(key))
         if len(key) == NAME_HASH_SIZE_BYTES and is_sealed(key, value):
-            _, barred = unpack(PROMISES, key, value)
-            if barred != ZERO:
-                bans[bytes(key)] = barred
+            _, banned = unpack(PROMISES, key, value)
+            if banned != ZERO:
+                bans[bytes(key)] = banned
     return BanPage(bans, b"")

@@ -52,7 +52,7 @@ def put(txn: Transaction, ask: PutContainer) -> Decision:
     held, record = read_container(txn.batch, ask.name_hash), ask.record
     latest = ZERO if held is None else held.latest
     is_stale = held is not None and newer_container(held, record) is held
-    if is_stale and ask.is_decided and ZERO < txn.barred_since(ask.name_hash) <= record.latest:
+    if is_stale and ask.is_decided and ZERO < txn.banned_since(ask.name_hash) <= record.latest:
         return Decision(ACCEPTED, lambda: _update_promise(txn, ask))
     if record == held:
         return Decision(ACCEPTED)
@@ -84,12 +84,12 @@ def _update_promise(txn: Transaction, ask: PutContainer) -> None:
     A newer record does not lift the ban until a majority holds it. Until then, a reader may still
     complete the deletion from a tombstone on another device.
     """
-    barred = txn.barred_since(ask.name_hash)
-    if barred > (ask.record.latest if ask.is_decided else ask.record.created):
+    banned = txn.banned_since(ask.name_hash)
+    if banned > (ask.record.latest if ask.is_decided else ask.record.created):
         return
     if ask.record.latest >= txn.promised(ask.name_hash):
         txn.keep_promise(ask.name_hash)
-    elif barred != ZERO:
+    elif banned != ZERO:
         txn.lift_ban(ask.name_hash)
 
 
@@ -130,8 +130,8 @@ def put_row(txn: Transaction, ask: PutRow) -> Decision:
     owner = (read_account if is_account else read_container)(txn.batch, ask.owner_hash)
     if owner is None or not (owner.alive or ask.row.deleted):
         return Decision(Outcome(Status.GONE))
-    if not (is_account or ask.row.deleted) and txn.barred_since(ask.owner_hash) > owner.created:
-        return Decision(Outcome(Status.BARRED))
+    if not (is_account or ask.row.deleted) and txn.banned_since(ask.owner_hash) > owner.created:
+        return Decision(Outcome(Status.BANNED))
     is_version = not is_account and ask.owner_id == versions_id(owner.id)
     if not is_version and ask.owner_id != owner.id:
         return Decision(Outcome(Status.GONE))

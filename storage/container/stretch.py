@@ -73,8 +73,8 @@ def put(txn: Transaction, ask: PutRows) -> Decision:
         return Decision(Outcome(Status.GONE))
     if is_retired(owner):
         return Decision(Outcome(Status.OUTDATED))
-    if txn.barred_since(ask.owner_hash) > owner.created:
-        return Decision(Outcome(Status.BARRED))
+    if txn.banned_since(ask.owner_hash) > owner.created:
+        return Decision(Outcome(Status.BANNED))
     entries = [(key, value) for key, value in unpack(TABLE, ask.owner_id, ask.entries)]
     rows = [(key[len(ask.owner_id) :], Row(*unpack(TABLE, key, value))) for key, value in entries]
     counted = Counters()

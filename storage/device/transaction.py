@@ -199,7 +199,7 @@ class Transaction:
             self._has_promises = self.batch.seek(PROMISES, b"") is not None
         return self._promise(key)[0]
 
-    def barred_since(self, container_hash: bytes) -> Timestamp:
+    def banned_since(self, container_hash: bytes) -> Timestamp:
         """Return the ballot of the last promised deletion of a container; zero for none.
 
         Raises:
@@ -213,14 +213,14 @@ class Transaction:
         body = lookup(self.batch, PROMISES, key) if self._has_promises else None
         if body is None:
             return ZERO, ZERO
-        ballot, barred = unpack_body(body)
-        return Timestamp(ballot), Timestamp(barred)
+        ballot, banned = unpack_body(body)
+        return Timestamp(ballot), Timestamp(banned)
 
     def promise(self, key: bytes, ballot: Timestamp, *, is_deletion: bool) -> None:
         """Promise to take nothing older than a ballot; remove a few expired promises."""
-        barred = ballot if is_deletion else self.barred_since(key)
+        banned = ballot if is_deletion else self.banned_since(key)
         self._has_promises = True
-        self.batch.put(PROMISES, key, pack(key, (ballot, barred)))
+        self.batch.put(PROMISES, key, pack(key, (ballot, banned)))
         old_ms = milliseconds(ballot) - PROMISE_AGE_S * 1000
         old = [
             bytes(other)
@@ -371,8 +371,8 @@ class Transaction:
 
 def _is_over(promise: list[bytes], old_ms: int) -> bool:
     """Tell whether a promise has expired; one that bans new rows never does."""
-    ballot, barred = promise
-    return milliseconds(ballot) < old_ms and barred == ZERO
+    ballot, banned = promise
+    return milliseconds(ballot) < old_ms and banned == ZERO
 
 
 def read_highest(snapshot: Snapshot) -> bytes:

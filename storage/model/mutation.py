@@ -526,7 +526,7 @@ class Status(IntEnum):
     LOCKED = 9  # object lock protects what would be deleted
     VERSIONED = 10  # the name has versions, but the writer does not update their rows
     PROMISED = 11  # a round with a greater ballot has a promise; `detail` is that ballot
-    BARRED = 12  # the row's container is about to be deleted
+    BANNED = 12  # the row's container is about to be deleted
     AHEAD = 13  # the timestamp is in the future: one of the two clocks is wrong
     OUTDATED = 14  # versioning or the shard map changed, and the writer did not know
     REPLACED = 15  # a reader stored it first, and it was replaced; `detail` is of what replaced it

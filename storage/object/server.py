@@ -221,10 +221,10 @@ def _promised_to_another(
         return Outcome(Status.AHEAD)
     promised = txn.promised(prefix)
     if ask.ballot:
-        is_barred = ask.ballot != promised
+        is_refused = ask.ballot != promised
     else:
-        is_barred = ask.authority != Authority.MAJORITY and ask.record.changed < promised
-    if not is_barred:
+        is_refused = ask.authority != Authority.MAJORITY and ask.record.changed < promised
+    if not is_refused:
         return None
     _PROMISED.reached()
     return Outcome(Status.PROMISED, promised)

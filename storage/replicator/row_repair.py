@@ -43,7 +43,7 @@ SPLIT_GRACE_MS = 3_600_000
 """How long a first split postpones repairs; it may be paused, or wait for a full device."""
 
 _ALONE = Branch("replicator: a row that only one peer has was seen to by the records of its name")
-_RELEASED = Branch("replicator: a device barred rows for a deletion that had been given up")
+_RELEASED = Branch("replicator: a device banned rows for a deletion that had been given up")
 log = get_logger()
 
 
@@ -294,7 +294,7 @@ class RowRepair:
                 return
             group = asks[at : at + GROUP_ROWS_MAX]
             await self._duty.spend(len(group) * ROW_SIZE_BYTES, len(group))
-            if any(one.status == Status.BARRED for one in await self._take(group)):
+            if any(one.status == Status.BANNED for one in await self._take(group)):
                 await self._release(rows)
             rows.report.brought += len(group)
 

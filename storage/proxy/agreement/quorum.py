@@ -84,7 +84,7 @@ _PRECEDENCE = (
     Status.VERSIONED,
     Status.CONFLICT,
     Status.PROMISED,
-    Status.BARRED,
+    Status.BANNED,
     Status.OUTDATED,
     Status.REPLACED,
     Status.STALE,

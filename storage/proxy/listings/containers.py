@@ -355,7 +355,7 @@ class Containers:
                     await self._publish(before)
             await self._let_leases_run_out(name_hash, before)
 
-    async def _bar(self, shard: Location, ballot: Timestamp) -> Sequence[int]:
+    async def _ban(self, shard: Location, ballot: Timestamp) -> Sequence[int]:
         """Make a majority of a shard refuse new rows until the root has a record after the ballot.
 
         Returns:
@@ -371,15 +371,15 @@ class Containers:
         raise UnavailableError("too few devices of a shard answered")
 
     async def _check_empty(
-        self, root: ContainerRecord, ballot: Timestamp, barred: Sequence[int], location: Location
+        self, root: ContainerRecord, ballot: Timestamp, banned: Sequence[int], location: Location
     ) -> None:
-        """Count rows on devices that refuse new ones; `barred` are those of the root."""
+        """Count rows on devices that refuse new ones; `banned` are those of the root."""
         if is_shard(location.name):
-            barred = await self._bar(location, ballot)
+            banned = await self._ban(location, ballot)
         needed = majority(len(location.voters))
         for owner_id in (location.id, versions_id(location.id)):
             owner = Owner(self._hasher(root.account), location.name_hash, owner_id)
-            if (await exact_counters(self._voters, barred, owner, needed)).rows:
+            if (await exact_counters(self._voters, banned, owner, needed)).rows:
                 raise ContainerNotEmptyError(root.name)
 
     async def reclaim(

@@ -47,7 +47,7 @@ from storage.writer.client import DeviceUnavailableError
 PAYLOAD_DEADLINE_S = 20.0
 """Time to copy a large payload of an unfinished write to other devices."""
 _UNFINISHED = Branch("object: an unfinished write was brought to a majority by a reader")
-_BARRED = Branch("object: a reader's container was about to be deleted")
+_BANNED = Branch("object: a reader's container was about to be deleted")
 _TAKEN_BACK = Branch("object: an unfinished write was taken back, for it can never be finished")
 
 Found = Mapping[int, ObjectRecord | None]
@@ -199,7 +199,7 @@ class ReadRepair:
         held = Tally(asks, majority(len(name.voters)) - len(holders))
         listed = Tally(lists, majority(len(listing.numbers)))
         votes = await self._voters.write(groups, held, listed)
-        if votes.refused_by(Status.BARRED):
+        if votes.refused_by(Status.BANNED):
             await self._release(listing)
             raise OutvotedError("its container was about to be deleted")
         if listing.route is not None and votes.refused_by(Status.OUTDATED):
@@ -220,7 +220,7 @@ class ReadRepair:
 
     async def _release(self, listing: Listing) -> None:
         """Lift the ban on new rows that a deletion caused, which may have been abandoned."""
-        _BARRED.reached()
+        _BANNED.reached()
         try:
             await self._containers.release(listing.container_hash)
         except StoreError:

@@ -23,7 +23,7 @@ from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.leases import Leases
 from storage.proxy.agreement.quorum import Verdict, blocking, majority
 
-REROUTED: Final = (Status.OUTDATED, Status.GONE, Status.BARRED)
+REROUTED: Final = (Status.OUTDATED, Status.GONE, Status.BANNED)
 """The refusals of a shard that only its root's record can explain."""
 _REFRESHED = Branch("shards: a writer had an outdated map, or a shard an outdated record")
 
@@ -149,7 +149,7 @@ class Router:
         _REFRESHED.reached()
         name_hash = self._hasher(route.root.account, route.root.name)
         self.leases.drop(name_hash)
-        if votes.refused_by(Status.BARRED):
+        if votes.refused_by(Status.BANNED):
             await self._containers.release(name_hash)
         root = await self._living(name_hash)
         if root is None or root.id != route.root.id:

@@ -50,7 +50,7 @@ from storage.writer.writer import frees_space
 WITHDRAW_DEADLINE_S = 5.0
 _COPIED = (Where.INLINE, Where.FILE)
 _AHEAD = Branch("object: a write from the future was refused, and taken back where it was not")
-_BARRED = Branch("object: its container was about to be deleted")
+_BANNED = Branch("object: its container was about to be deleted")
 _GONE = Branch("object: its container was deleted under the write")
 _REPAIR_REQUESTED = Branch("object: a straggler got the record without its payload")
 _LOST_RACE = Branch("object: a newer write was there, and it was sent again")
@@ -364,8 +364,8 @@ class Writes:
 
         The process that began the deletion may be dead, and nobody else would do it.
         """
-        if target.route is None and votes.refused_by(Status.BARRED):
-            _BARRED.reached()
+        if target.route is None and votes.refused_by(Status.BANNED):
+            _BANNED.reached()
             try:
                 await self._containers.release(target.container_hash)
             except StoreError:
@@ -459,7 +459,7 @@ _JUDGED = (
     Status.LOCKED,
     Status.VERSIONED,
     Status.PROMISED,
-    Status.BARRED,
+    Status.BANNED,
 )
 _NOWHERE: dict[Status, type[Exception]] = {
     Status.LOCKED: LockedError,

@@ -29,7 +29,7 @@ from tests.storage.storage_samples import EPOCH_MS, Samples, at
 
 KEY = object_prefix(0, Samples.name_hash("o"))
 FRAGMENT = Fragment(1, 0, bytes(16), at(1100), 3, 2, 2, 262144, 999, bytes(16), bytes(32))
-BARRED = Outcome(Status.PROMISED, at(500))
+REFUSED = Outcome(Status.PROMISED, at(500))
 
 
 @pytest.fixture
@@ -63,7 +63,7 @@ def answer(writer: Writer, ask: Mutation) -> Outcome:
 def test_nothing_older_is_taken(writer: Writer, authority: Authority) -> None:
     """Neither from writers nor from readers that want to finish a write."""
     assert answer(writer, Promise(KEY, at(500))) == ACCEPTED
-    assert answer(writer, put(at(400), authority=authority)) == BARRED
+    assert answer(writer, put(at(400), authority=authority)) == REFUSED
     assert answer(writer, put(at(600), authority=authority)) == ACCEPTED
 
 
@@ -85,7 +85,7 @@ def test_the_tombstone_of_nothing_is_taken_from_a_peer(
     grave = put(at(400), authority=authority, payload=b"")
     record = grave.record._replace(state=State.TOMBSTONE, location=Location())
     found = answer(writer, grave._replace(record=record))
-    assert found == (ACCEPTED if is_taken else BARRED)
+    assert found == (ACCEPTED if is_taken else REFUSED)
 
 
 def test_what_a_majority_holds_is_taken(writer: Writer) -> None:
@@ -97,9 +97,9 @@ def test_only_the_last_round_may_write(writer: Writer) -> None:
     assert answer(writer, put(at(300), ballot=at(300))).status == Status.PROMISED
     assert answer(writer, Promise(KEY, at(400))) == ACCEPTED
     assert answer(writer, Promise(KEY, at(500))) == ACCEPTED
-    assert answer(writer, Promise(KEY, at(500))) == BARRED
-    assert answer(writer, Promise(KEY, at(450))) == BARRED
-    assert answer(writer, put(at(400), ballot=at(400))) == BARRED
+    assert answer(writer, Promise(KEY, at(500))) == REFUSED
+    assert answer(writer, Promise(KEY, at(450))) == REFUSED
+    assert answer(writer, put(at(400), ballot=at(400))) == REFUSED
     assert answer(writer, put(at(500), ballot=at(500))) == ACCEPTED
 
 
@@ -108,10 +108,10 @@ def test_amendments_obey(writer: Writer) -> None:
     assert answer(writer, held) == ACCEPTED
     assert answer(writer, Promise(KEY, at(500))) == ACCEPTED
     later = AmendObject(0, held.name_hash, held.record._replace(changed=at(400)), at(300))
-    assert answer(writer, later) == BARRED
+    assert answer(writer, later) == REFUSED
     copied = put(at(300), authority=Authority.PEER)
     changed = copied.record._replace(changed=at(400))
-    assert answer(writer, copied._replace(record=changed)) == BARRED
+    assert answer(writer, copied._replace(record=changed)) == REFUSED
     led = later._replace(record=changed._replace(changed=at(500)), ballot=at(500))
     assert answer(writer, led) == Outcome(Status.ACCEPTED, held.record.changed)
 

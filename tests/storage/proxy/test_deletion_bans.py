@@ -95,7 +95,7 @@ class Bucket:
         await trio.sleep(5)  # until no lease covers the bucket's record
         return await self.store.container("a", "c") is not None
 
-    async def barred(self, *numbers):
+    async def banned(self, *numbers):
         return [one for one in numbers if (await self.replicas[one].read(reads.BANS, b"")).bans]
 
     async def replicate(self, number, replicas=None):
@@ -153,7 +153,7 @@ async def test_a_newcomer_inherits_a_ban(growing, has_promised, autojump_clock):
     for device in bucket.memory.devices.values():
         device.writer._reserve_bytes = 2**62  # the change may be the one that brings space
     assert await bucket.replicate(3)
-    assert await bucket.barred(1, 2, 3) == [2, 3]
+    assert await bucket.banned(1, 2, 3) == [2, 3]
 
 
 async def test_a_replaced_device_inherits_a_ban(bucket, autojump_clock):
@@ -164,10 +164,10 @@ async def test_a_replaced_device_inherits_a_ban(bucket, autojump_clock):
     bucket.replicas[1].is_filled = False
     bucket.replicas[2].failed = "injected"
     await bucket.replicate(1)
-    assert not await bucket.barred(1)  # it would keep out the row
+    assert not await bucket.banned(1)  # it would keep out the row
     bucket.replicas[2].failed = None
     await bucket.replicate(1)
-    assert await bucket.barred(0, 1, 2) == [0, 1]
+    assert await bucket.banned(0, 1, 2) == [0, 1]
     bucket.replicas[1].is_filled = True
     assert await bucket.replicas[1].read(reads.ROW, bucket.record.id, "o") == row
 
@@ -182,7 +182,7 @@ async def test_a_full_voter_keeps_its_ban_to_itself(growing, autojump_clock):
     await bucket.replicate(0)
     change_rings(Way(joined=1))
     assert await bucket.replicate(3)
-    assert await bucket.barred(0, 1, 2, 3) == [0]
+    assert await bucket.banned(0, 1, 2, 3) == [0]
     assert await bucket.store.container("a", "c") == renewed != bucket.record
 
 
@@ -203,10 +203,10 @@ async def test_the_keeper_lifts_a_ban_that_an_older_node_left(bucket, field, aut
     await bucket.abandon("deleted", promised_by=(0, 1, 2))
     await bucket.abandon(field, promised_by=(0, 1, 2), stored_by=(0, 1, 2))
     await bucket.replicate(0)
-    assert await bucket.barred(0)  # the deletion may still be running
+    assert await bucket.banned(0)  # the deletion may still be running
     await trio.sleep(SETTLE_S + 1)
     await bucket.replicate(0)
-    assert not await bucket.barred(0)
+    assert not await bucket.banned(0)
 
 
 async def test_an_overtaken_record_lifts_the_ban_but_not_a_later_promise(bucket, autojump_clock):
@@ -216,7 +216,7 @@ async def test_an_overtaken_record_lifts_the_ban_but_not_a_later_promise(bucket,
     early = bucket.memory.clock.now()
     await bucket.abandon("changed", promised_by=(0,))
     await bucket.commit(PutContainer(*bucket.hashes, decided, is_decided=True), 0)
-    assert not await bucket.barred(0)
+    assert not await bucket.banned(0)
     (outcome,) = await bucket.replicas[0].commit([Promise(bucket.hashes[1], early)], 5)
     assert outcome.status == Status.PROMISED
 
@@ -234,7 +234,7 @@ async def test_bans_are_found_among_many_promises(bucket, autojump_clock):
 async def test_a_ban_ends_when_the_bucket_is_created_again(bucket, autojump_clock):
     await bucket.abandon("deleted", promised_by=(0, 1, 2), stored_by=(0, 1, 2))
     await Bucket.create(bucket.memory)
-    assert not await bucket.barred(0, 1, 2)
+    assert not await bucket.banned(0, 1, 2)
 
 
 async def test_a_deletion_leaves_no_promise(bucket, autojump_clock):

@@ -130,11 +130,11 @@ async def test_one_of_two_devices_is_filled_by_the_other(
         assert await env.store.object(container, "o") == record
 
 
-async def test_a_device_that_bars_rows_for_a_deletion_given_up_takes_them_again() -> None:
+async def test_a_device_that_bans_rows_for_a_deletion_given_up_takes_them_again() -> None:
     async with memory_store(devices=3, replicas=3) as env:
         container = await make_container(env)
-        barred = Promise(env.hasher("AUTH_a", "c"), env.clock.now(), is_deletion=True)
-        await env.devices[2].replica.commit([barred], 5.0)
+        banned = Promise(env.hasher("AUTH_a", "c"), env.clock.now(), is_deletion=True)
+        await env.devices[2].replica.commit([banned], 5.0)
         await put(env, container, b"one", Versioning.OFF)
         assert await env.devices[2].replica.read(reads.ROW, container.id, "o") is None
         set_clock(env, 60)

@@ -366,17 +366,17 @@ def test_a_container_takes_no_rows_while_its_deletion_is_decided(bench: Bench) -
     bench.accept(bench.samples.put("a", b"1"))
     ballot, other = bench.samples.now(), bench.samples.now()
     bench.accept([Promise(CONTAINER_HASH, ballot, is_deletion=True)])
-    assert bench.apply(*bench.samples.put("b", b"1")) == [Status.SKIPPED, Status.BARRED]
+    assert bench.apply(*bench.samples.put("b", b"1")) == [Status.SKIPPED, Status.BANNED]
     bench.accept(bench.samples.delete("a"))
     bench.accept([Promise(CONTAINER_HASH, other)])
-    assert bench.apply(*bench.samples.put("b", b"1")) == [Status.SKIPPED, Status.BARRED]
+    assert bench.apply(*bench.samples.put("b", b"1")) == [Status.SKIPPED, Status.BANNED]
     ask = PutContainer(ACCOUNT_HASH, CONTAINER_HASH, held._replace(changed=ballot))
     assert bench.apply(ask) == [Status.PROMISED]
     assert bench.apply(ask._replace(ballot=ballot)) == [Status.PROMISED]
     renewal = ask._replace(record=held._replace(changed=other))
     bench.accept([renewal._replace(ballot=other)])
     assert bench.apply(ask) == [Status.STALE]
-    assert bench.apply(*bench.samples.put("b", b"1")) == [Status.SKIPPED, Status.BARRED]
+    assert bench.apply(*bench.samples.put("b", b"1")) == [Status.SKIPPED, Status.BANNED]
     bench.accept([renewal._replace(is_decided=True)])
     bench.accept(bench.samples.put("b", b"1"))
     bench.check()
