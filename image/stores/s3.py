@@ -12,7 +12,7 @@ from atoll.http.client import HttpAnswer
 from atoll.jobs.job import Sink
 from atoll.world import World
 from image.stores.interface import Chunks, Splitter
-from storage.s3.events.task import ErrandFailedError
+from storage.s3.events.task import TaskFailedError
 from storage.s3.replication.remote import RemoteBucket
 
 TIMEOUT_S: Final = 60.0
@@ -73,7 +73,7 @@ class S3Store:
         try:
             async with aclosing(RemoteBucket(self._world, self._url, TIMEOUT_S)) as bucket:
                 yield bucket
-        except (ErrandFailedError, xml.XmlError) as error:
+        except (TaskFailedError, xml.XmlError) as error:
             raise UnavailableError(f"The S3 endpoint failed: {error}.") from error
 
 

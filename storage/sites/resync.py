@@ -57,7 +57,7 @@ class Resync:
         """Send versions, so that the last one is current at the destination.
 
         Raises:
-            ErrandFailedError: one may not have arrived.
+            TaskFailedError: one may not have arrived.
             PreconditionFailedError: a client has written the key since `started`.
         """
         store, name = self.copier.store, records[0].name

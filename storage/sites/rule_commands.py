@@ -28,7 +28,7 @@ from storage.s3.configuration import Configurations
 from storage.s3.configured_buckets import configured_buckets
 from storage.s3.encryption.node_keys import node_keyring
 from storage.s3.errors import S3Error
-from storage.s3.events.task import ErrandBlockedError, ErrandFailedError
+from storage.s3.events.task import TaskBlockedError, TaskFailedError
 from storage.s3.replication.configuration import REPLICATION, Rule, parse_replication
 from storage.s3.replication.remote import parse_target
 from storage.s3.replication.replicator import TRACKS, Replicator
@@ -119,7 +119,7 @@ class Check:
             counts = Counter[str]()
             try:
                 summary = await self._check(bucket, arn, rules, counts)
-            except (SourceError, ErrandBlockedError, ContainerMissingError) as error:
+            except (SourceError, TaskBlockedError, ContainerMissingError) as error:
                 summary = f"not finished: {error}"
                 failures += 1
             click.echo(printable(f"{bucket.name} and {arn}: {summary}"))
@@ -137,9 +137,9 @@ class Check:
         async def repair(records: Sequence[ObjectRecord]) -> None:
             try:
                 await (resync.pull if pulls else resync.push)(records, started)
-            except ErrandBlockedError:
+            except TaskBlockedError:
                 raise
-            except (ErrandFailedError, StoreError, S3Error) as error:
+            except (TaskFailedError, StoreError, S3Error) as error:
                 counts["failed"] += 1
                 click.echo(printable(f"{bucket.name}/{records[0].name}: not repaired: {error}"))
             slots.release()

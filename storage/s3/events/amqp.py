@@ -12,7 +12,7 @@ import amqp
 import trio
 
 from atoll.world import World
-from storage.s3.events.task import ErrandBlockedError
+from storage.s3.events.task import TaskBlockedError
 
 PORTS = {"amqp": 5672, "amqps": 5671}
 _PERSISTENT = 2
@@ -69,7 +69,7 @@ class AmqpTarget:
             except _FAILURES as error:
                 await self._threads.run(self._disconnect)
                 reason = str(error) or type(error).__name__
-                raise ErrandBlockedError(f"{self._address}: {reason}") from error
+                raise TaskBlockedError(f"{self._address}: {reason}") from error
 
     async def aclose(self) -> None:
         """Close the connection."""

@@ -1,7 +1,7 @@
-"""Takes events from the devices' queues and runs the errands that they cause.
+"""Takes events from the devices' queues and runs the tasks that they cause.
 
-An event is removed from the queues only when all of its errands have been run or given up. If the
-keeper dies before that, its successor starts with the event again. So each errand runs at least
+An event is removed from the queues only when all of its tasks have been run or given up. If the
+keeper dies before that, its successor starts with the event again. So each task runs at least
 once, and in the order of the queue unless a keeper dies. Several devices hold the same event. It is
 delivered once, unless a device was away at that time: it still has the event when it returns.
 """
@@ -29,13 +29,13 @@ from storage.model.timestamp import milliseconds
 from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
 from storage.s3.events.task import (
-    Errand,
-    ErrandFailedError,
-    ErrandHopelessError,
     Router,
-    isolate_errand,
+    Task,
+    TaskFailedError,
+    TaskHopelessError,
+    isolate_task,
 )
-from storage.s3.events.track import Key, Task, Track
+from storage.s3.events.track import Key, QueuedTask, Track
 from storage.writer.client import COMMIT_DEADLINE_S, CommitUnknownError, DeviceUnavailableError
 
 PAGE = 256
@@ -52,7 +52,7 @@ T = TypeVar("T")
 _EventKey = tuple[bytes, bytes]
 _Copy = tuple[int, int, int]
 """A device, and an event's numbers in its queue and in its container."""
-_Routes = dict[_EventKey, list[Errand] | Exception]
+_Routes = dict[_EventKey, list[Task] | Exception]
 """The result of routing each event of a batch."""
 
 
@@ -65,25 +65,25 @@ class _Waiting(NamedTuple):
 
 @dataclass(slots=True)
 class _Held:
-    """An event, the devices that hold it, and the number of its unfinished errands."""
+    """An event, the devices that hold it, and the number of its unfinished tasks."""
 
     entries: list[tuple[int, int]] = field(default_factory=list)
     container_numbers: dict[int, int] = field(default_factory=dict)
-    errands_left: int = 0
+    tasks_left: int = 0
 
 
 class Delivery:
-    """Runs the errands of the events that devices hold.
+    """Runs the tasks of the events that devices hold.
 
     Args:
         world: provides the clock.
         replicas: number → device.
-        routers: return the errands that an event causes.
+        routers: return the tasks that an event causes.
         count: called with the name of an outcome and how often it occurred.
         age_s_max: older events are given up.
-        backlog_max: limit for the errands that wait in a lane; beyond it the oldest are given up.
+        backlog_max: limit for the tasks that wait in a lane; beyond it the oldest are given up.
         lasting: further routers, which get every event, however long they fail.
-        request: registers work with the epoch of the rings. A running errand registers its writes
+        request: registers work with the epoch of the rings. A running task registers its writes
             itself, so that a ring change does not wait for a slow destination.
         time: tells the age of an event; by default from this node's clock alone.
     """
@@ -121,7 +121,7 @@ class Delivery:
         """For each device, the events that were read but not taken in yet."""
 
     def status(self) -> Mapping[str, object]:
-        """Return for each lane the number of waiting errands, and how long the oldest one waits."""
+        """Return for each lane the number of waiting tasks, and how long the oldest one waits."""
         queues = {
             name: (sum(map(len, tracks.values())), _oldest(tracks)[1].event)
             for name, tracks in self._lanes.items()
@@ -211,7 +211,7 @@ class Delivery:
 
         async def route(event: Event) -> None:
             try:
-                routes[_key(event)] = await self._errands(event, self._routers)
+                routes[_key(event)] = await self._tasks(event, self._routers)
             except Exception as error:  # `_route` raises it
                 routes[_key(event)] = error
 
@@ -221,9 +221,9 @@ class Delivery:
                     nursery.start_soon(route, event)
         return routes
 
-    async def _errands(self, event: Event, routers: Sequence[Router]) -> list[Errand]:
+    async def _tasks(self, event: Event, routers: Sequence[Router]) -> list[Task]:
         with self._request():
-            return [errand for route in routers for errand in await route(event)]
+            return [task for route in routers for task in await route(event)]
 
     async def _route(self, name: Key, routes: _Routes, nursery: trio.Nursery) -> None:
         """Add an object's events to the lanes. After a failure, the rest wait in their order."""
@@ -241,7 +241,7 @@ class Delivery:
                 await self._take(first, routed, nursery)
             if attempt.has_failed and self._is_too_old(event):
                 with isolate(item) as attempt:
-                    await self._take(first, await self._errands(event, self._lasting), nursery)
+                    await self._take(first, await self._tasks(event, self._lasting), nursery)
                     self._count("events_dropped", 1)
                     log.error("event dropped", bucket=event.container, object=event.name)
             if attempt.has_failed:
@@ -257,52 +257,52 @@ class Delivery:
             self._count("events_damaged", 1)
             log.error("event damaged", device=device, number=number)
 
-    async def _take(self, waiting: _Waiting, errands: list[Errand], nursery: trio.Nursery) -> None:
+    async def _take(self, waiting: _Waiting, tasks: list[Task], nursery: trio.Nursery) -> None:
         event, key = waiting.event, _key(waiting.event)
-        held = self._held[key] = _Held(errands_left=len(errands))
+        held = self._held[key] = _Held(tasks_left=len(tasks))
         for copy in waiting.copies:
             self._add_copy(key, copy)
-        if not errands:
+        if not tasks:
             self._settle(key, held)
-        for errand in errands:
-            tracks = self._lanes.setdefault(errand.lane, {})
-            if errand.track not in tracks:
-                tracks[errand.track] = _Track()
-                nursery.start_soon(self._run_track, tracks[errand.track])
+        for task in tasks:
+            tracks = self._lanes.setdefault(task.lane, {})
+            if task.track not in tracks:
+                tracks[task.track] = _Track()
+                nursery.start_soon(self._run_track, tracks[task.track])
             if sum(map(len, tracks.values())) >= self._backlog_max:
                 await self._evict(*_oldest(tracks))
-            tracks[errand.track].add(Task(event, errand))
-            tracks[errand.track].has_more.set()
+            tracks[task.track].add(QueuedTask(event, task))
+            tracks[task.track].has_more.set()
 
     async def _run_track(self, track: _Track) -> None:
         while True:
             await trio.lowlevel.checkpoint()
             track.has_more = trio.Event()
-            task = track.next(trio.current_time())
-            if task is None:
+            queued = track.next(trio.current_time())
+            if queued is None:
                 with trio.move_on_at(track.wakes_s):
                     await track.has_more.wait()
-            elif self._is_too_old(task.event) and await self._evict(track, task):
+            elif self._is_too_old(queued.event) and await self._evict(track, queued):
                 continue
             else:
-                await self._try(track, task)
+                await self._try(track, queued)
 
-    async def _try(self, track: _Track, task: Task) -> None:
+    async def _try(self, track: _Track, queued: QueuedTask) -> None:
         try:
-            with isolate_errand(f"object {_path(task.event)} for {task.errand.lane}"):
-                await task.errand.run(self._held[_key(task.event)].container_numbers)
-        except ErrandFailedError as error:
+            with isolate_task(f"object {_path(queued.event)} for {queued.task.lane}"):
+                await queued.task.run(self._held[_key(queued.event)].container_numbers)
+        except TaskFailedError as error:
             failure = type(error)
-            is_last = track.failed(task, failure, trio.current_time())
-            if failure is not ErrandHopelessError:
+            is_last = track.failed(queued, failure, trio.current_time())
+            if failure is not TaskHopelessError:
                 self._count("events_retried", 1)
             told = "event cannot be delivered" if is_last else "event will be tried again"
-            log.warning(told, lane=task.errand.lane, reason=str(error))
+            log.warning(told, lane=queued.task.lane, reason=str(error))
             if is_last:
-                await self._give_up(track, task)
+                await self._give_up(track, queued)
         else:
-            if track.succeeded(task, trio.current_time()):  # otherwise it was given up meanwhile
-                self._finish(task.event)
+            if track.succeeded(queued, trio.current_time()):  # otherwise it was given up meanwhile
+                self._finish(queued.event)
             self._count("events_delivered", 1)
 
     def _age_ms(self, event: Event) -> float:
@@ -311,33 +311,33 @@ class Delivery:
     def _is_too_old(self, event: Event) -> bool:
         return self._time.is_older(milliseconds(event.id) / 1000, self._age_s_max)
 
-    async def _evict(self, track: _Track, task: Task) -> bool:
-        """Defer an errand if it allows that, or give it up; return false if it has to stay."""
-        if task.errand.defer is None:
-            await self._give_up(track, task)
+    async def _evict(self, track: _Track, queued: QueuedTask) -> bool:
+        """Defer a task if it allows that, or give it up; return false if it has to stay."""
+        if queued.task.defer is None:
+            await self._give_up(track, queued)
             return True
-        with isolate(f"the backlog of {task.errand.lane}") as attempt, self._request():
-            await task.errand.defer()
-            if track.remove(task, trio.current_time()):
+        with isolate(f"the backlog of {queued.task.lane}") as attempt, self._request():
+            await queued.task.defer()
+            if track.remove(queued, trio.current_time()):
                 self._count("events_deferred", 1)
-                self._finish(task.event)
+                self._finish(queued.event)
         return not attempt.has_failed
 
-    async def _give_up(self, track: _Track, task: Task) -> None:
-        track.remove(task, trio.current_time())
-        event, errand = task.event, task.errand
+    async def _give_up(self, track: _Track, queued: QueuedTask) -> None:
+        track.remove(queued, trio.current_time())
+        event, task = queued.event, queued.task
         self._count("events_dropped", 1)
-        log.error("event dropped", lane=errand.lane, bucket=event.container, object=event.name)
-        if errand.give_up is not None:
-            with isolate(f"object {_path(event)} for {errand.lane}"), self._request():
-                await errand.give_up()
+        log.error("event dropped", lane=task.lane, bucket=event.container, object=event.name)
+        if task.give_up is not None:
+            with isolate(f"object {_path(event)} for {task.lane}"), self._request():
+                await task.give_up()
         self._finish(event)
 
     def _finish(self, event: Event) -> None:
         key = _key(event)
         held = self._held[key]
-        held.errands_left -= 1
-        if held.errands_left == 0:
+        held.tasks_left -= 1
+        if held.tasks_left == 0:
             self._settle(key, held)
 
     def _settle(self, key: _EventKey, held: _Held) -> None:
@@ -364,14 +364,14 @@ class Delivery:
 
 
 class _Track(Track):
-    """A track with the task that runs its errands."""
+    """A track with the trio task that works through it."""
 
     def __init__(self) -> None:
         super().__init__()
         self.has_more = trio.Event()
 
 
-def _oldest(tracks: Mapping[int, _Track]) -> tuple[_Track, Task]:
+def _oldest(tracks: Mapping[int, _Track]) -> tuple[_Track, QueuedTask]:
     """Return the task of a lane that has waited the longest, with its track."""
     found = [(track, track.oldest) for track in tracks.values() if track]
     return min(found, key=lambda one: one[1].event.id)

@@ -22,7 +22,7 @@ from storage.model.reserved import EVENT_FEED, SYSTEM_ACCOUNT
 from storage.model.timestamp import milliseconds
 from storage.proxy.engine import Attributes, BytesBody, Engine
 from storage.proxy.system_containers import ensure_container
-from storage.s3.events.task import Errand
+from storage.s3.events.task import Task
 
 LEASE_S: Final = 60
 RETENTION_S: Final = 120
@@ -36,7 +36,7 @@ class Feed:
     """The writing side of the feed.
 
     Args:
-        request: registers an errand's write with the epoch of the rings.
+        request: registers a task's write with the epoch of the rings.
     """
 
     def __init__(
@@ -51,15 +51,15 @@ class Feed:
         if _lease_end_s(bucket) < now_s + LEASE_S // 2:
             await self._set_lease(bucket, str(now_s + LEASE_S))
 
-    async def route(self, event: Event) -> list[Errand]:
-        """Return the errand for an event of a watched bucket; remove a lease that has expired."""
+    async def route(self, event: Event) -> list[Task]:
+        """Return the task for an event of a watched bucket; remove a lease that has expired."""
         bucket = await self._engine.recent_container(event.account, event.container)
         if bucket is None or not event.kind or not (end_s := _lease_end_s(bucket)):
             return []
         if end_s < wall_s(self._engine.world.clock):
             await self._set_lease(bucket, "")
             return []
-        return [Errand("watchers", partial(self._append, event))]
+        return [Task("watchers", partial(self._append, event))]
 
     async def _set_lease(self, bucket: ContainerRecord, value: str) -> None:
         with suppress(ContainerMissingError):

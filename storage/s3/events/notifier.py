@@ -15,7 +15,7 @@ from storage.s3.configuration import Configurations
 from storage.s3.events.configuration import NOTIFICATION, Rule, parse_stored
 from storage.s3.events.message import event_message, minio_message
 from storage.s3.events.targets import Target, Webhook, make_target
-from storage.s3.events.task import Errand
+from storage.s3.events.task import Task
 from storage.s3.settings import S3Settings, webhook_name
 
 
@@ -46,8 +46,8 @@ class Notifier:
         for target in (*self._targets.values(), *self._minio_webhooks.values()):
             await target.aclose()
 
-    async def route(self, event: Event) -> list[Errand]:
-        """Return an errand for each target whose rule matches an event.
+    async def route(self, event: Event) -> list[Task]:
+        """Return a task for each target whose rule matches an event.
 
         Rules whose target is no longer configured are skipped. So are deleted buckets.
         """
@@ -58,8 +58,8 @@ class Notifier:
             return []
         rules = await self._configurations.get_sound(bucket, NOTIFICATION, parse_stored) or ()
         matching = {rule.arn: rule for rule in rules if rule.admits(event.kind, event.name)}
-        errands = [
-            Errand(arn, partial(self._tell, event, rule))
+        tasks = [
+            Task(arn, partial(self._tell, event, rule))
             for arn, rule in matching.items()
             if arn in self._targets
         ]
@@ -67,10 +67,8 @@ class Notifier:
         if webhooks := sorted(names & self._minio_webhooks.keys()):
             post = partial(self._post_as_minio, event, await self._metadata(bucket, event))
             # A webhook has one queue, whatever the regions in its rules' ARNs.
-            errands += [
-                Errand(f"arn:minio:sqs::{one}:webhook", partial(post, one)) for one in webhooks
-            ]
-        return errands
+            tasks += [Task(f"arn:minio:sqs::{one}:webhook", partial(post, one)) for one in webhooks]
+        return tasks
 
     async def _metadata(self, bucket: ContainerRecord, event: Event) -> Mapping[str, str]:
         """Return the metadata of an event's object; empty if it was deleted or replaced since."""

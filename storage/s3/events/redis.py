@@ -10,7 +10,7 @@ from urllib.parse import parse_qs, unquote, urlsplit
 import trio
 
 from atoll.world import Stream, World
-from storage.s3.events.task import ErrandBlockedError
+from storage.s3.events.task import TaskBlockedError
 
 PORT = 6379
 ANSWER_SIZE_BYTES_MAX = 65_536
@@ -56,7 +56,7 @@ class RedisTarget:
             await self.aclose()
             if isinstance(error, (OSError, trio.TooSlowError)):
                 reason = str(error) or f"no answer within {self._timeout_s:g} s"
-                raise ErrandBlockedError(f"{self._address}: {reason}") from error
+                raise TaskBlockedError(f"{self._address}: {reason}") from error
             raise
 
     async def aclose(self) -> None:

@@ -12,8 +12,8 @@ from atoll.world import World
 from storage.s3.events.amqp import AmqpTarget
 from storage.s3.events.redis import RedisTarget
 from storage.s3.events.task import (
-    ErrandDeclinedError,
-    ErrandFailedError,
+    TaskDeclinedError,
+    TaskFailedError,
     without_answer,
 )
 
@@ -28,7 +28,7 @@ class Target(Protocol):
         """Send an event. On cancel: it is unknown whether it was delivered.
 
         Raises:
-            ErrandFailedError: it may not have been delivered.
+            TaskFailedError: it may not have been delivered.
         """
 
     async def aclose(self) -> None:
@@ -66,7 +66,7 @@ class Webhook:
             raise without_answer(error) from error
         if not 200 <= answer.status < 300:
             is_declined = 400 <= answer.status < 500 and answer.status not in _BUSY
-            failure = ErrandDeclinedError if is_declined else ErrandFailedError
+            failure = TaskDeclinedError if is_declined else TaskFailedError
             raise failure(f"{self._client.host} answered {answer.status}")
 
     async def aclose(self) -> None:

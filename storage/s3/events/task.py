@@ -1,4 +1,4 @@
-"""Errands, the work that an event causes, and how they can fail."""
+"""Tasks, the work that an event causes, and how they can fail."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from storage.duties.failures import EXPECTED, isolate
 from storage.model.event import Event
 
 
-class ErrandFailedError(Exception):
-    """An errand failed because of the other side. It is tried again.
+class TaskFailedError(Exception):
+    """A task failed because of the other side. It is tried again.
 
-    A lasting failure does not delay others: after `tries_in_place` failures in a row, errands about
+    A lasting failure does not delay others: after `tries_in_place` failures in a row, tasks about
     other objects overtake it.
 
     Attributes:
-        tries_in_place: failures before others may overtake the errand.
+        tries_in_place: failures before others may overtake the task.
         tries_max: failures before it is given up. It is also given up when its event is too old.
     """
 
@@ -27,26 +27,26 @@ class ErrandFailedError(Exception):
     tries_max: ClassVar[float] = math.inf
 
 
-class ErrandBlockedError(ErrandFailedError):
-    """The other side is unreachable or accepts nothing. All errands wait, in their order."""
+class TaskBlockedError(TaskFailedError):
+    """The other side is unreachable or accepts nothing. All tasks wait, in their order."""
 
     tries_in_place = math.inf
 
 
-def without_answer(error: HttpFailedError) -> ErrandFailedError:
-    """Return the failure of an errand whose request got no answer."""
+def without_answer(error: HttpFailedError) -> TaskFailedError:
+    """Return the failure of a task whose request got no answer."""
     is_blocked = isinstance(error, HttpUnreachableError)
-    return (ErrandBlockedError if is_blocked else ErrandFailedError)(str(error))
+    return (TaskBlockedError if is_blocked else TaskFailedError)(str(error))
 
 
-class ErrandDeclinedError(ErrandFailedError):
-    """The other side does not accept this errand now, but may accept others."""
+class TaskDeclinedError(TaskFailedError):
+    """The other side does not accept this task now, but may accept others."""
 
     tries_in_place = 1
 
 
-class ErrandRefusedError(ErrandDeclinedError):
-    """The other side refuses this errand, but may accept others.
+class TaskRefusedError(TaskDeclinedError):
+    """The other side refuses this task, but may accept others.
 
     It is retried a few times, then given up.
     """
@@ -54,31 +54,31 @@ class ErrandRefusedError(ErrandDeclinedError):
     tries_max = 6
 
 
-class ErrandHopelessError(ErrandDeclinedError):
-    """This errand can never succeed. It is given up at once."""
+class TaskHopelessError(TaskDeclinedError):
+    """This task can never succeed. It is given up at once."""
 
     tries_max = 1
 
 
 @contextmanager
-def isolate_errand(item: str) -> Iterator[None]:
-    """Record a failure on this side for `atoll health`, and raise it as an ErrandFailedError."""
-    with isolate(item, ErrandFailedError) as attempt:
+def isolate_task(item: str) -> Iterator[None]:
+    """Record a failure on this side for `atoll health`, and raise it as an TaskFailedError."""
+    with isolate(item, TaskFailedError) as attempt:
         yield
     if (error := attempt.error) is not None:
-        failure = ErrandFailedError if isinstance(error, EXPECTED) else ErrandDeclinedError
+        failure = TaskFailedError if isinstance(error, EXPECTED) else TaskDeclinedError
         raise failure(str(error)) from error
 
 
-class Errand(NamedTuple):
+class Task(NamedTuple):
     """Work that an event causes. It may run more than once.
 
     Attributes:
         lane: identifies the destination. Lanes do not delay each other.
         run: performs it. The argument maps each device that holds the event to the event's number
-            among the bucket's events there. If it raises ErrandFailedError, it is called again.
-        give_up: called once when the errand is given up.
-        track: a part of the lane; errands of one track run one after the other, in order.
+            among the bucket's events there. If it raises TaskFailedError, it is called again.
+        give_up: called once when the task is given up.
+        track: a part of the lane; tasks of one track run one after the other, in order.
         defer: stores it elsewhere if it is too old or the lane is full, so it is not given up.
     """
 
@@ -89,5 +89,5 @@ class Errand(NamedTuple):
     defer: Callable[[], Awaitable[None]] | None = None
 
 
-Router: TypeAlias = Callable[[Event], Awaitable[list[Errand]]]
-"""Returns the errands that an event causes."""
+Router: TypeAlias = Callable[[Event], Awaitable[list[Task]]]
+"""Returns the tasks that an event causes."""

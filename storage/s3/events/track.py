@@ -1,6 +1,6 @@
-"""Decides in which order the errands of a track run, and when failed ones are retried.
+"""Decides in which order the tasks of a track run, and when failed ones are retried.
 
-Errands about the same object always run in order. Other errands do so, too, but they overtake one
+Tasks about the same object always run in order. Other tasks do so, too, but they overtake one
 that keeps failing. So a target that cannot accept one event still gets the others. No I/O.
 """
 
@@ -14,31 +14,30 @@ from itertools import count, islice
 from typing import TypeAlias
 
 from storage.model.event import Event
-from storage.s3.events.task import Errand, ErrandDeclinedError, ErrandFailedError
+from storage.s3.events.task import Task, TaskDeclinedError, TaskFailedError
 
 PAUSE_S_MIN = 0.5
 PAUSE_S_MAX = 60.0
 """Longest pause of a track after failures. Each failure doubles the pause."""
 ASIDE_S_MAX = 3600.0
-"""Longest pause of an errand that others overtook."""
+"""Longest pause of a task that others overtook."""
 _DOUBLINGS_MAX = 20
 Key: TypeAlias = tuple[bytes, str]
 
 
 @dataclass(slots=True, eq=False)
-class Task:
-    """A waiting errand.
+class QueuedTask:
+    """A task that waits in a track.
 
     Attributes:
         event: the event that caused it.
-        errand: the errand.
         failure: the kind of its last failure.
         tries: how often in a row it failed like that.
     """
 
     event: Event
-    errand: Errand
-    failure: type[ErrandFailedError] = ErrandFailedError
+    task: Task
+    failure: type[TaskFailedError] = TaskFailedError
     tries: int = 0
 
     @property
@@ -48,16 +47,16 @@ class Task:
 
 
 class Track:
-    """Errands that run one after the other.
+    """Tasks that run one after the other.
 
     New tasks are added to a queue. A task that others may overtake is set aside until it is due,
     together with the tasks about the same object, which must not overtake it.
     """
 
     def __init__(self) -> None:
-        self._line: deque[Task] = deque()
-        self._aside: dict[Key, deque[Task]] = {}
-        self._due: list[tuple[float, int, Task]] = []
+        self._line: deque[QueuedTask] = deque()
+        self._aside: dict[Key, deque[QueuedTask]] = {}
+        self._due: list[tuple[float, int, QueuedTask]] = []
         self._numbers = count()
         self._pause_s = PAUSE_S_MIN
         self._resumes_s = 0.0
@@ -67,10 +66,10 @@ class Track:
         return self._length
 
     @property
-    def oldest(self) -> Task:
+    def oldest(self) -> QueuedTask:
         """The task that has waited the longest, approximately."""
         firsts = [tasks[0] for tasks in islice(self._aside.values(), 1)]
-        return min((*islice(self._line, 1), *firsts), key=lambda task: task.event.id)
+        return min((*islice(self._line, 1), *firsts), key=lambda queued: queued.event.id)
 
     @property
     def wakes_s(self) -> float:
@@ -78,66 +77,66 @@ class Track:
         due_s = self._due[0][0] if self._due else math.inf
         return self._resumes_s if self._line else max(self._resumes_s, due_s)
 
-    def add(self, task: Task) -> None:
+    def add(self, queued: QueuedTask) -> None:
         """Add a task to the end of the queue."""
-        self._line.append(task)
+        self._line.append(queued)
         self._length += 1
 
-    def next(self, now_s: float) -> Task | None:
+    def next(self, now_s: float) -> QueuedTask | None:
         """Return the task to run now, or None. It stays in the track until it is removed."""
         if now_s < self._resumes_s:
             return None
         while self._due and self._due[0][0] <= now_s:
-            task = heappop(self._due)[2]
-            if self._stands_aside(task):
-                return task
+            queued = heappop(self._due)[2]
+            if self._stands_aside(queued):
+                return queued
         while self._line:
-            task = self._line[0]
-            if task.key not in self._aside:
-                return task
-            self._aside[task.key].append(self._line.popleft())
+            queued = self._line[0]
+            if queued.key not in self._aside:
+                return queued
+            self._aside[queued.key].append(self._line.popleft())
         return None
 
-    def succeeded(self, task: Task, now_s: float) -> bool:
+    def succeeded(self, queued: QueuedTask, now_s: float) -> bool:
         """Remove a task that succeeded; return whether it was still there."""
         self._pause_s = PAUSE_S_MIN
-        return self.remove(task, now_s)
+        return self.remove(queued, now_s)
 
-    def failed(self, task: Task, failure: type[ErrandFailedError], now_s: float) -> bool:
+    def failed(self, queued: QueuedTask, failure: type[TaskFailedError], now_s: float) -> bool:
         """Schedule the retry of a failed task; return whether it should be given up instead."""
-        task.tries = task.tries + 1 if failure is task.failure else 1
-        task.failure = failure
-        due_s = now_s + min(PAUSE_S_MIN * 2 ** min(task.tries - 1, _DOUBLINGS_MAX), ASIDE_S_MAX)
-        if not issubclass(failure, ErrandDeclinedError):
+        queued.tries = queued.tries + 1 if failure is queued.failure else 1
+        queued.failure = failure
+        due_s = now_s + min(PAUSE_S_MIN * 2 ** min(queued.tries - 1, _DOUBLINGS_MAX), ASIDE_S_MAX)
+        if not issubclass(failure, TaskDeclinedError):
             due_s += self._pause_s  # so that another one is tried first
             self._resumes_s = now_s + self._pause_s
             self._pause_s = min(2 * self._pause_s, PAUSE_S_MAX)
-        if self._is_in_front(task) and task.tries >= failure.tries_in_place:
-            self._aside[task.key] = deque((self._line.popleft(),))
-        if self._stands_aside(task):
-            heappush(self._due, (due_s, next(self._numbers), task))
-        is_there = self._stands_aside(task) or self._is_in_front(task)
-        return is_there and task.tries >= failure.tries_max
+        if self._is_in_front(queued) and queued.tries >= failure.tries_in_place:
+            self._aside[queued.key] = deque((self._line.popleft(),))
+        if self._stands_aside(queued):
+            heappush(self._due, (due_s, next(self._numbers), queued))
+        is_there = self._stands_aside(queued) or self._is_in_front(queued)
+        return is_there and queued.tries >= failure.tries_max
 
-    def remove(self, task: Task, now_s: float) -> bool:
+    def remove(self, queued: QueuedTask, now_s: float) -> bool:
         """Remove the oldest task, or one that is being run; return whether it was still there."""
-        if self._stands_aside(task):
-            followers = self._aside[task.key]
+        if self._stands_aside(queued):
+            followers = self._aside[queued.key]
             followers.popleft()
             if followers:
                 heappush(self._due, (now_s, next(self._numbers), followers[0]))
             else:
-                del self._aside[task.key]
-        elif self._is_in_front(task):
+                del self._aside[queued.key]
+        elif self._is_in_front(queued):
             self._line.popleft()
         else:
             return False
         self._length -= 1
         return True
 
-    def _is_in_front(self, task: Task) -> bool:
-        return bool(self._line) and self._line[0] is task
+    def _is_in_front(self, queued: QueuedTask) -> bool:
+        return bool(self._line) and self._line[0] is queued
 
-    def _stands_aside(self, task: Task) -> bool:
-        tasks = self._aside.get(task.key)
-        return tasks is not None and tasks[0] is task
+    def _stands_aside(self, queued: QueuedTask) -> bool:
+        tasks = self._aside.get(queued.key)
+        return tasks is not None and tasks[0] is queued

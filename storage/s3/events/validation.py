@@ -16,7 +16,7 @@ from storage.model.dates import iso
 from storage.model.timestamp import at_milliseconds
 from storage.s3.errors import S3Error
 from storage.s3.events.targets import make_target
-from storage.s3.events.task import ErrandFailedError
+from storage.s3.events.task import TaskFailedError
 from storage.s3.request import Request
 from storage.s3.settings import S3Settings
 
@@ -45,7 +45,7 @@ async def try_targets(
         target = make_target(world, url, timeout_s)
         try:
             await target.send(message)
-        except ErrandFailedError:
+        except TaskFailedError:
             failures[arn] = "The destination does not take a test event"
         finally:
             await target.aclose()

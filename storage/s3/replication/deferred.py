@@ -23,13 +23,13 @@ from storage.model.timestamp import milliseconds
 from storage.proxy.engine import Attributes, BytesBody, Engine
 from storage.proxy.system_containers import ensure_container
 from storage.s3.events.feed import decode_event, encode_event
-from storage.s3.events.task import ErrandBlockedError, ErrandFailedError, isolate_errand
+from storage.s3.events.task import TaskBlockedError, TaskFailedError, isolate_task
 
 PAGE: Final = 64
 _EVENT: Final = "event"
 
 Replay = Callable[[Event, str], Awaitable[None]]
-"""Sends a change to a destination; raises ErrandFailedError if it is still due."""
+"""Sends a change to a destination; raises TaskFailedError if it is still due."""
 
 
 class DeferredChanges:
@@ -67,7 +67,7 @@ class DeferredChanges:
     async def send(self, arn: str, replay: Replay) -> None:
         """Try each change of a destination once, unless it is unreachable."""
         query = Query(PAGE, prefix=_prefix(arn))
-        with suppress(ErrandBlockedError):
+        with suppress(TaskBlockedError):
             while (container := await self._container()) is not None:
                 with self._request():
                     if not (page := await self._engine.list_objects(container, query)):
@@ -82,11 +82,11 @@ class DeferredChanges:
             return
         event = decode_event(record.system[_EVENT])
         try:
-            with isolate_errand(f"object {event.account}/{event.container}/{event.name} for {arn}"):
+            with isolate_task(f"object {event.account}/{event.container}/{event.name} for {arn}"):
                 await replay(event, arn)
-        except ErrandBlockedError:
+        except TaskBlockedError:
             raise
-        except ErrandFailedError:
+        except TaskFailedError:
             await trio.sleep(1)  # slows the pass down while the destination refuses everything
             return
         with suppress(ObjectMissingError):

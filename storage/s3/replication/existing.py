@@ -25,11 +25,11 @@ from storage.s3.attributes.tags import tags_of
 from storage.s3.configuration import Configurations, pointer_of
 from storage.s3.configured_buckets import configured_buckets
 from storage.s3.events.task import (
-    ErrandBlockedError,
-    ErrandFailedError,
-    ErrandHopelessError,
-    ErrandRefusedError,
-    isolate_errand,
+    TaskBlockedError,
+    TaskFailedError,
+    TaskHopelessError,
+    TaskRefusedError,
+    isolate_task,
 )
 from storage.s3.marks import REPLICA, REPLICATION_STATUS
 from storage.s3.replication.configuration import (
@@ -109,9 +109,9 @@ class ExistingObjects:
             async for names, marker in batches:
                 for name in names:
                     try:
-                        with isolate_errand(f"object {bucket.account}/{bucket.name}/{name}"):
+                        with isolate_task(f"object {bucket.account}/{bucket.name}/{name}"):
                             await self._send(bucket, name, rules, report)
-                    except ErrandFailedError as error:
+                    except TaskFailedError as error:
                         reason = str(error)
                         log.warning(
                             "cannot replicate an object; will retry",
@@ -119,7 +119,7 @@ class ExistingObjects:
                             object=name,
                             reason=reason,
                         )
-                        if isinstance(error, ErrandBlockedError) or len(left) >= LEFT_MAX:
+                        if isinstance(error, TaskBlockedError) or len(left) >= LEFT_MAX:
                             report.waiting += 1
                             return
                         left.append(name)
@@ -150,7 +150,7 @@ class ExistingObjects:
         """Send an object to the destinations that do not have it yet.
 
         Raises:
-            ErrandFailedError: the other store does not answer.
+            TaskFailedError: the other store does not answer.
         """
         record = await self._engine.object(bucket, name)
         if record is None or REPLICA in record.system or _is_told_of(bucket, record):
@@ -165,7 +165,7 @@ class ExistingObjects:
                 report.sent += await self._replicator.send(
                     bucket, name, record.version_id, rule.arn, wanted, is_current=True
                 )
-            except (ErrandRefusedError, ErrandHopelessError) as error:
+            except (TaskRefusedError, TaskHopelessError) as error:
                 log.error(
                     "giving up on replicating an object",
                     bucket=bucket.name,

@@ -17,7 +17,7 @@ from storage.proxy.content.access import AccountAccess, BrokenReferenceError
 from storage.proxy.content.reading import ObjectContent, content_of
 from storage.proxy.engine import Engine
 from storage.s3.attributes.etags import s3_etag
-from storage.s3.events.task import ErrandDeclinedError
+from storage.s3.events.task import TaskDeclinedError
 from storage.s3.marks import REPLICA, REPLICATED, REPLICATED_ETAG, REPLICATION_STATUS
 from storage.s3.replication.progress import noting_failure
 
@@ -31,7 +31,7 @@ async def content_to_send(
     """Return the data of a version.
 
     Raises:
-        ErrandDeclinedError: more segments may follow.
+        TaskDeclinedError: more segments may follow.
         BrokenReferenceError: its target or segments are missing, or may not be read.
     """
     content = await content_of(engine, bucket, record, AccountAccess(engine, bucket))
@@ -42,7 +42,7 @@ async def content_to_send(
     if latest >= written and now_s < milliseconds(latest) / 1000 + QUIET_S:
         current = await engine.object(bucket, record.name)
         if current is not None and current.write_id == record.write_id:  # or newer ones would wait
-            raise ErrandDeclinedError(f"the segments of {record.name} are still being written")
+            raise TaskDeclinedError(f"the segments of {record.name} are still being written")
     if not segments:
         raise BrokenReferenceError(f"the dynamic large object {record.name} has no segments")
     return content

@@ -9,9 +9,9 @@ from atoll.aws.s3_client import S3Client, S3Endpoint
 from atoll.http.client import Body, HttpAnswer, HttpFailedError, OnPiece
 from atoll.world import World
 from storage.s3.events.task import (
-    ErrandDeclinedError,
-    ErrandFailedError,
-    ErrandRefusedError,
+    TaskDeclinedError,
+    TaskFailedError,
+    TaskRefusedError,
     without_answer,
 )
 
@@ -74,8 +74,8 @@ class RemoteBucket:
             The answer, with a status from 200 to 299, 404 or 412.
 
         Raises:
-            ErrandRefusedError: the other store refuses this request.
-            ErrandFailedError: the request may not have been carried out.
+            TaskRefusedError: the other store refuses this request.
+            TaskFailedError: the request may not have been carried out.
         """
         try:
             answer = await self._client.send(
@@ -93,7 +93,7 @@ class RemoteBucket:
         await self._client.aclose()
 
 
-def _failure(status: int) -> type[ErrandFailedError]:
+def _failure(status: int) -> type[TaskFailedError]:
     if status in _REFUSALS:
-        return ErrandRefusedError
-    return ErrandDeclinedError if status in _DENIALS else ErrandFailedError
+        return TaskRefusedError
+    return TaskDeclinedError if status in _DENIALS else TaskFailedError

@@ -27,11 +27,11 @@ from storage.s3.attributes.tags import tags_of
 from storage.s3.attributes.versions import parse_version_id
 from storage.s3.configuration import Configurations, pointer_of
 from storage.s3.events.task import (
-    Errand,
-    ErrandBlockedError,
-    ErrandDeclinedError,
-    ErrandHopelessError,
-    ErrandRefusedError,
+    Task,
+    TaskBlockedError,
+    TaskDeclinedError,
+    TaskHopelessError,
+    TaskRefusedError,
 )
 from storage.s3.marks import REPLICA, REPLICATION_STATUS
 from storage.s3.replication.backlog import is_replaced, is_unsent, unsent_before
@@ -135,11 +135,11 @@ class Replicator:
                 self._stored_urls[arn] = url
 
     async def require_target(self, arn: str) -> None:
-        """Raise ErrandBlockedError if a destination is unknown, so that its changes wait."""
+        """Raise TaskBlockedError if a destination is unknown, so that its changes wait."""
         if arn not in self._tracks:
             await self.refresh_targets()
         if arn not in self._tracks:
-            raise ErrandBlockedError(f"there is no target {arn}")
+            raise TaskBlockedError(f"there is no target {arn}")
 
     @property
     def has_targets(self) -> bool:
@@ -150,8 +150,8 @@ class Replicator:
         """Tell whether the operator has configured a destination."""
         return arn in self._tracks
 
-    async def route(self, event: Event) -> list[Errand]:
-        """Return an errand for each destination of an event's object."""
+    async def route(self, event: Event) -> list[Task]:
+        """Return a task for each destination of an event's object."""
         family, is_marker = event.kind.partition(":")[0], event.kind == _MARKER
         if not (is_marker or event.kind.startswith(_CREATED) or family in _CHANGES):
             return []  # a version that was removed for good here is kept there
@@ -163,7 +163,7 @@ class Replicator:
             return []
         arns = await self._destinations(bucket, record, {} if is_marker else tags_of(record))
         return [
-            Errand(
+            Task(
                 LANE + arn,
                 partial(self._run, event, arn, arns),
                 None if is_marker else partial(self._give_up, event),
@@ -174,19 +174,19 @@ class Replicator:
         ]
 
     async def replay(self, event: Event, arn: str) -> None:
-        """Send a deferred change, if the rules still ask for it; raises ErrandFailedError."""
-        for errand in await self.route(event):
-            if errand.lane == LANE + arn:
+        """Send a deferred change, if the rules still ask for it; raises TaskFailedError."""
+        for task in await self.route(event):
+            if task.lane == LANE + arn:
                 try:
-                    await errand.run({})
-                except (ErrandRefusedError, ErrandHopelessError):
-                    if errand.give_up is not None:
-                        await errand.give_up()
+                    await task.run({})
+                except (TaskRefusedError, TaskHopelessError):
+                    if task.give_up is not None:
+                        await task.give_up()
 
     async def resend(
         self, bucket: ContainerRecord, records: Sequence[ObjectRecord], arn: str
     ) -> None:
-        """Send versions of one key, whatever was sent before; raises ErrandFailedError.
+        """Send versions of one key, whatever was sent before; raises TaskFailedError.
 
         They count as new writes, so that another Atoll does not refuse them as outdated.
         """
@@ -200,8 +200,8 @@ class Replicator:
                 arns = await self._destinations(bucket, record, tags_of(record))
                 try:
                     if not await self._transfer(bucket, record, arn, arns, origin):
-                        raise ErrandDeclinedError("it changed meanwhile; repeat the command")
-                except ErrandDeclinedError:
+                        raise TaskDeclinedError("it changed meanwhile; repeat the command")
+                except TaskDeclinedError:
                     if record is records[-1]:  # an older version must not stay current there
                         raise
 
@@ -235,7 +235,7 @@ class Replicator:
             is_current: whether to send it only if it is still the current version.
 
         Raises:
-            ErrandFailedError: it may not have arrived.
+            TaskFailedError: it may not have arrived.
         """
         async with self._tracks[arn][_track_of(name)].turn:
             record = await self._engine.object(bucket, name, None if is_current else version)
@@ -259,7 +259,7 @@ class Replicator:
         # Tags select a version only if it was written with them, and then it has a status.
         tags = tags_of(record) if REPLICATION_STATUS in record.system else {}
         if arn in (arns := await self._destinations(bucket, record, tags)):
-            with suppress(ErrandRefusedError, ErrandHopelessError):  # its own errand reports that
+            with suppress(TaskRefusedError, TaskHopelessError):  # its own task reports that
                 await self._transfer(bucket, record, arn, arns)
 
     async def _transfer(
@@ -276,11 +276,11 @@ class Replicator:
             content = await content_to_send(self._engine, bucket, record, wall_s(self._clock))
             became, etag = await sender.send_object(content, origin)
         except (SealedError, PayloadLostError) as error:
-            raise ErrandRefusedError(str(error)) from error
+            raise TaskRefusedError(str(error)) from error
         except ObjectMissingError as error:
             if await self._engine.object(bucket, record.name, record.version_id) is None:
                 return False
-            raise ErrandDeclinedError("the payload moved while it was being read") from error
+            raise TaskDeclinedError("the payload moved while it was being read") from error
 
         def note_outcome(old: Mapping[str, str]) -> dict[str, str]:
             old = old if origin is None else without_outcome(old, arn)
@@ -301,7 +301,7 @@ class Replicator:
         await self._note(bucket, name, version, noting_failure)
 
     async def _bucket_of(self, event: Event) -> ContainerRecord | None:
-        """Read the bucket anew: while an errand waits, it may move to another policy."""
+        """Read the bucket anew: while a task waits, it may move to another policy."""
         bucket = await self._engine.container(event.account, event.container)
         return bucket if bucket is not None and bucket.id == event.container_id else None
 
@@ -328,7 +328,7 @@ class Replicator:
         else:
             await self._send_change(bucket, event, arn)
         if (latest := await self._bucket_of(event)) is not None and latest.policy != bucket.policy:
-            raise ErrandDeclinedError("the bucket moved, so the version may have seemed deleted")
+            raise TaskDeclinedError("the bucket moved, so the version may have seemed deleted")
 
     async def _send_marker(self, bucket: ContainerRecord, event: Event, arn: str) -> None:
         """Send a delete marker, unless there is a newer version by now."""
@@ -357,7 +357,7 @@ class Replicator:
         sender = self._tracks[arn][_track_of(marker.name)].sender
         if arn in arns and not await sender.exists(marker.name):
             await self._send_earlier(bucket, newer, arn)
-            with suppress(ErrandHopelessError):  # its own errand reports that
+            with suppress(TaskHopelessError):  # its own task reports that
                 await self._transfer(bucket, newer, arn, arns)
 
     async def _send_change(self, bucket: ContainerRecord, event: Event, arn: str) -> None:
@@ -380,7 +380,7 @@ class Replicator:
             latest = await read()
         if latest is not None and latest.system != record.system:
             # This request may have overwritten a later change that another keeper sent.
-            raise ErrandDeclinedError("the version changed while it was being sent")
+            raise TaskDeclinedError("the version changed while it was being sent")
         self._count("replicated", 1)
 
     async def _note(

@@ -22,10 +22,10 @@ from storage.s3.attributes.retention import format_date, retention_of
 from storage.s3.attributes.tags import TAGS, tags_of, to_xml
 from storage.s3.encryption.seal import Mode, seal_of
 from storage.s3.events.task import (
-    ErrandDeclinedError,
-    ErrandFailedError,
-    ErrandHopelessError,
-    ErrandRefusedError,
+    TaskDeclinedError,
+    TaskFailedError,
+    TaskHopelessError,
+    TaskRefusedError,
 )
 from storage.s3.replication.parts import DEFAULT_LIMITS, PartLimits
 from storage.s3.replication.progress import SUPERSEDED
@@ -79,7 +79,7 @@ class Sender:
             origin: the write that it counts as at another Atoll; by default its own.
 
         Raises:
-            ErrandFailedError: it may not have arrived. SealedError, PayloadLostError,
+            TaskFailedError: it may not have arrived. SealedError, PayloadLostError,
                 ObjectMissingError: the object cannot be read.
         """
         record = content.named
@@ -101,7 +101,7 @@ class Sender:
             body, size_bytes = source.read(), content.record.size_bytes
             answer = await self._remote.ask("PUT", record.name, None, headers, body, size_bytes)
         if answer.status == 404:
-            raise ErrandFailedError("the destination is not there")
+            raise TaskFailedError("the destination is not there")
         version = answer.headers.get("x-amz-version-id", "")
         if answer.status == 412:
             return Receipt(version or SUPERSEDED)
@@ -119,9 +119,9 @@ class Sender:
         """Return whether the destination has a current object; raises if it does not say."""
         try:
             return (await self._remote.ask("HEAD", key)).status != 404
-        except ErrandDeclinedError:
+        except TaskDeclinedError:
             # A key that may not read objects may still read tags, but not every store has those.
-            with suppress(ErrandRefusedError):
+            with suppress(TaskRefusedError):
                 answer = await self._remote.ask("GET", key, {"tagging": ""})
                 if answer.status != 404 or b"NoSuchKey" in answer.body:
                     return answer.status != 404
@@ -159,7 +159,7 @@ class Sender:
             owner = "" if held is None else held.value("ID") or ""
             body = document("AccessControlPolicy", acl_to_xml(_owned_by(owner, record), {}))
             await self._remote.ask("PUT", record.name, query, None, body)
-        except (ErrandRefusedError, XmlError) as error:
+        except (TaskRefusedError, XmlError) as error:
             log.warning("cannot replicate an object's ACL", object=record.name, reason=str(error))
 
     async def reconnect(self, remote: RemoteBucket) -> None:
@@ -186,7 +186,7 @@ class Sender:
         record = content.named  # a link has its own tags and locks
         seal = seal_of(content.record.system) or seal_of(record.system)
         if seal is not None and seal.mode is Mode.CUSTOMER:
-            raise ErrandHopelessError("the customer has the key")
+            raise TaskHopelessError("the customer has the key")
         headers = {
             name.decode("latin-1").lower(): value.decode("latin-1")
             for name, value in object_headers(content.record)

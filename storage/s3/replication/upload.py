@@ -11,7 +11,7 @@ from atoll.aws.xml import XmlError, document, parse
 from atoll.http.client import HttpAnswer
 from atoll.log import get_logger
 from storage.proxy.multipart.checksums import etag_of_parts
-from storage.s3.events.task import ErrandFailedError, ErrandRefusedError
+from storage.s3.events.task import TaskFailedError, TaskRefusedError
 from storage.s3.replication.parts import Span
 from storage.s3.replication.remote import RemoteBucket
 from storage.s3.replication.source import Source
@@ -44,7 +44,7 @@ async def upload(
         The last answer, with a status from 200 to 299, 404 or 412.
 
     Raises:
-        ErrandFailedError: the object may not have arrived.
+        TaskFailedError: the object may not have arrived.
     """
     answer = await remote.ask("POST", key, {"uploads": ""}, headers)
     if answer.status in (404, 412):
@@ -58,7 +58,7 @@ async def upload(
             body = source.read(span)
             part = await remote.ask("PUT", key, query, digest, body, span.size_bytes)
             if part.status != 200:
-                raise ErrandFailedError(f"the upload ended with a {part.status}")
+                raise TaskFailedError(f"the upload ended with a {part.status}")
             etags.append(part.headers.get("etag", ""))
         done = await _complete(remote, key, named, etags)
     except BaseException:
@@ -85,9 +85,9 @@ async def _complete(
         try:
             done = _told(await remote.ask("POST", key, named, None, body))
             break
-        except ErrandRefusedError:
+        except TaskRefusedError:
             raise
-        except ErrandFailedError as error:
+        except TaskFailedError as error:
             if pause_s is None:
                 raise
             log.info(
@@ -98,7 +98,7 @@ async def _complete(
             await trio.sleep(pause_s)
     if done.status == 412 or _VERSION in done.headers:
         return done
-    with suppress(ErrandFailedError):  # a slow answer began before there was a version
+    with suppress(TaskFailedError):  # a slow answer began before there was a version
         held = await remote.ask("HEAD", key)
         etag = done.headers.get("etag", "").strip('"') or _etag(etags)
         if etag and held.headers.get("etag", "").strip('"') == etag:
@@ -112,8 +112,8 @@ def _told(answer: HttpAnswer) -> HttpAnswer:
     S3 may report an error after status 200 ("CompleteMultipartUpload", Amazon S3 API Reference).
 
     Raises:
-        ErrandRefusedError: the other store refuses the object.
-        ErrandFailedError: it may accept the object the next time.
+        TaskRefusedError: the other store refuses the object.
+        TaskFailedError: it may accept the object the next time.
     """
     if answer.status != 200:
         return answer
@@ -124,7 +124,7 @@ def _told(answer: HttpAnswer) -> HttpAnswer:
         return answer._replace(headers={**answer.headers, "etag": etag})
     if code in _STATUSES:
         return answer._replace(status=_STATUSES[code])
-    failure = ErrandFailedError if code in _PASSING else ErrandRefusedError
+    failure = TaskFailedError if code in _PASSING else TaskRefusedError
     raise failure(f"the upload was not completed: {_shown(answer)}")
 
 
@@ -132,14 +132,14 @@ def _read(answer: HttpAnswer, root: str, name: str) -> str:
     """Return the text of an element in an answer.
 
     Raises:
-        ErrandRefusedError: the answer has another format.
+        TaskRefusedError: the answer has another format.
     """
     try:
         found = parse(answer.body.lstrip(), root).value(name)
     except XmlError:
         found = None
     if not found:
-        raise ErrandRefusedError(f"the answer is no {root}: {_shown(answer)}")
+        raise TaskRefusedError(f"the answer is no {root}: {_shown(answer)}")
     return found.strip()
 
 
@@ -158,5 +158,5 @@ def _etag(etags: Sequence[str]) -> str:
 async def _abort(remote: RemoteBucket, key: str, named: Mapping[str, str]) -> None:
     """Abort an upload. If that fails, the other store's lifecycle rules must clean up."""
     deadline = trio.current_time() + ABORT_DEADLINE_S
-    with trio.CancelScope(shield=True, deadline=deadline), suppress(ErrandFailedError):
+    with trio.CancelScope(shield=True, deadline=deadline), suppress(TaskFailedError):
         await remote.ask("DELETE", key, named)

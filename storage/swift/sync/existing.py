@@ -15,11 +15,11 @@ from storage.model.container import ContainerRecord
 from storage.model.listing import Query
 from storage.proxy.engine import Engine
 from storage.s3.events.task import (
-    ErrandBlockedError,
-    ErrandFailedError,
-    ErrandHopelessError,
-    ErrandRefusedError,
-    isolate_errand,
+    TaskBlockedError,
+    TaskFailedError,
+    TaskHopelessError,
+    TaskRefusedError,
+    isolate_task,
 )
 from storage.swift.sync.notes import PAGE, Note, note, settle, waiting
 from storage.swift.sync.realms import SYNC_TO
@@ -52,7 +52,7 @@ async def send_existing(engine: Engine, synchronizer: Synchronizer) -> int:
                         continue
                     try:
                         count += await _send(engine, synchronizer, container, one)
-                    except ErrandFailedError as error:
+                    except TaskFailedError as error:
                         log.warning(
                             "container sync failed; will retry",
                             container=one.container,
@@ -70,7 +70,7 @@ async def _send(
     """Send one object, or all objects of a container; return how many.
 
     Raises:
-        ErrandFailedError: the other cluster does not accept the object yet, or accepts nothing now.
+        TaskFailedError: the other cluster does not accept the object yet, or accepts nothing now.
     """
     if one.object:
         await _try_send(synchronizer, container, one.object)
@@ -81,7 +81,7 @@ async def _send(
         for entry in page:
             try:
                 await _try_send(synchronizer, container, entry.name)
-            except ErrandFailedError as error:
+            except TaskFailedError as error:
                 failures += _weight(error)
                 if failures >= FAILURES_MAX:
                     raise
@@ -97,14 +97,14 @@ async def _try_send(synchronizer: Synchronizer, container: ContainerRecord, name
     """Send an object; if the other cluster will never accept it, only log that.
 
     Raises:
-        ErrandFailedError: it does not accept this object yet, or accepts nothing now.
+        TaskFailedError: it does not accept this object yet, or accepts nothing now.
     """
     try:
-        with isolate_errand(f"object {container.account}/{container.name}/{name}"):
+        with isolate_task(f"object {container.account}/{container.name}/{name}"):
             await synchronizer.send(container, name)
     except (ContainerRefusedError, TargetMissingError):
         raise
-    except (ErrandRefusedError, ErrandHopelessError) as error:
+    except (TaskRefusedError, TaskHopelessError) as error:
         log.error(
             "container sync skipped an object",
             container=container.name,
@@ -113,8 +113,8 @@ async def _try_send(synchronizer: Synchronizer, container: ContainerRecord, name
         )
 
 
-def _weight(error: ErrandFailedError) -> int:
+def _weight(error: TaskFailedError) -> int:
     """Return how strongly a failure suggests that the container's other objects will fail, too."""
     if isinstance(error, TargetMissingError):
         return 0
-    return FAILURES_MAX if isinstance(error, (ContainerRefusedError, ErrandBlockedError)) else 1
+    return FAILURES_MAX if isinstance(error, (ContainerRefusedError, TaskBlockedError)) else 1

@@ -24,11 +24,11 @@ from storage.model.object import NULL_VERSION, ObjectRecord
 from storage.proxy.content.reading import Found, verbatim
 from storage.proxy.engine import Engine
 from storage.s3.events.task import (
-    Errand,
-    ErrandDeclinedError,
-    ErrandFailedError,
-    ErrandHopelessError,
-    ErrandRefusedError,
+    Task,
+    TaskDeclinedError,
+    TaskFailedError,
+    TaskHopelessError,
+    TaskRefusedError,
     without_answer,
 )
 from storage.swift.large_objects.slo_manifest import manifest_json
@@ -57,11 +57,11 @@ _TARGET_MISSING = 409
 _AUTH = AUTH_HEADER.decode("ascii")
 
 
-class ContainerRefusedError(ErrandRefusedError):
+class ContainerRefusedError(TaskRefusedError):
     """The other cluster lacks the container, or has another key for it; its owner must fix that."""
 
 
-class TargetMissingError(ErrandHopelessError):
+class TargetMissingError(TaskHopelessError):
     """The other cluster lacks a segment or link target of the object, but may get it later."""
 
 
@@ -84,8 +84,8 @@ class Synchronizer:
         for client in self._clients.values():
             await client.aclose()
 
-    async def route(self, event: Event) -> list[Errand]:
-        """Return the errand for an event; none if the container is not synchronized."""
+    async def route(self, event: Event) -> list[Task]:
+        """Return the task for an event; none if the container is not synchronized."""
         container = await self._engine.container(event.account, event.container)
         if container is None or container.id != event.container_id:
             return []
@@ -94,7 +94,7 @@ class Synchronizer:
             return []
         run = partial(self._run, container, event.name)
         later = partial(note, self._engine, event.account, event.container, event.name)
-        return [Errand(_lane(destination), run, later)]
+        return [Task(_lane(destination), run, later)]
 
     def destination(self, container: ContainerRecord) -> Destination | None:
         """Return where a container is copied to; None if it is not, or the place is unknown."""
@@ -117,7 +117,7 @@ class Synchronizer:
         On cancel: it may be up to date or not; sending the object again does no harm.
 
         Raises:
-            ErrandFailedError: it may not be up to date.
+            TaskFailedError: it may not be up to date.
         """
         now = await self._engine.container(container.account, container.name)
         destination = None if now is None else self.destination(now)
@@ -145,11 +145,11 @@ class Synchronizer:
                 await check_targets(self._engine, Found(now, record))
                 raise
         except LinkError as error:
-            raise ErrandHopelessError(f"a target is gone in this cluster too: {error}") from error
+            raise TaskHopelessError(f"a target is gone in this cluster too: {error}") from error
         except (SealedError, PayloadLostError) as error:
-            raise ErrandHopelessError(str(error)) from error
+            raise TaskHopelessError(str(error)) from error
         except ObjectMissingError as error:  # a transition or a policy move has no event
-            raise ErrandDeclinedError("the object changed while it was being read") from error
+            raise TaskDeclinedError("the object changed while it was being read") from error
 
     async def _put(self, remote: _Remote, container: ContainerRecord, record: ObjectRecord) -> None:
         headers = {
@@ -214,10 +214,10 @@ class _Remote:
             The answer; its status is 2xx, 404 or 409.
 
         Raises:
-            ErrandRefusedError: the other cluster refuses this request, or all requests for the
+            TaskRefusedError: the other cluster refuses this request, or all requests for the
                 container.
             TargetMissingError: it lacks something that the object refers to.
-            ErrandFailedError: the request may not have had an effect.
+            TaskFailedError: the request may not have had an effect.
         """
         _, realm, realm_key = self._destination
         path = f"{signed_path(self._destination.url)}/{quote(name)}"
@@ -238,9 +238,9 @@ class _Remote:
         return answer
 
 
-def _failure(status: int) -> type[ErrandFailedError]:
+def _failure(status: int) -> type[TaskFailedError]:
     if status == _TARGET_MISSING:
         return TargetMissingError
     if status in _CONTAINER_REFUSALS:
         return ContainerRefusedError
-    return ErrandRefusedError if status in _REFUSALS else ErrandFailedError
+    return TaskRefusedError if status in _REFUSALS else TaskFailedError

@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from storage.s3.events.task import ErrandFailedError
+from storage.s3.events.task import TaskFailedError
 from storage.s3.replication.sending import Sender
 from tests.storage.importer.migration import Bucket
 from tests.storage.s3.replication import conftest
@@ -72,7 +72,7 @@ async def test_a_late_deletion_does_not_cost_a_newer_replica(
         await replicator(s3).send(bucket, "key", version, AWAY, [AWAY])  # another node's keeper
         await send(*arguments)
         if is_answer_lost:
-            raise ErrandFailedError("the connection broke")
+            raise TaskFailedError("the connection broke")
 
     monkeypatch.setattr(Sender, "send_marker", overtaken)
     await settle(s3, 60)

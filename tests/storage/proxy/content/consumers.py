@@ -19,7 +19,7 @@ from storage.model.listing import Query
 from storage.model.object import NULL_VERSION
 from storage.placement.epochs import Epochs
 from storage.proxy.multipart.multipart import Multipart, MultipartSettings
-from storage.s3.events.task import ErrandDeclinedError
+from storage.s3.events.task import TaskDeclinedError
 from storage.s3.lifecycle.transitions import TransitionWorker
 from storage.s3.lifecycle.worker import Lifecycle
 from storage.s3.replication.parts import PartLimits
@@ -208,7 +208,7 @@ async def container_sync(stage):
         try:
             for entry in await stage.store.list_objects(container, Query()):
                 await synchronizer.send(container, entry.name)
-        except ErrandDeclinedError as error:
+        except TaskDeclinedError as error:
             raise RefusedError(error) from error
         finally:
             ok(await stage.swift("POST", name, x_container_sync_key="", x_container_sync_to=""))
@@ -220,7 +220,7 @@ async def replication(stage):
     replicator = Replicator(store.world, store, SETTINGS, lambda *_: None, limits)
     try:
         assert await replicator.send(await stage.container(), KEY, NULL_VERSION, THERE, [THERE])
-    except ErrandDeclinedError as error:
+    except TaskDeclinedError as error:
         raise RefusedError(error) from error
     assert (await _s3(stage, "HeadObject")).get("ReplicationStatus") == "COMPLETED"
     return await body_of(stage.s3, "copies", KEY)

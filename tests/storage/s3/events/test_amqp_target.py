@@ -10,7 +10,7 @@ import trio
 from atoll.world import real_world
 from storage.s3.events.amqp import AmqpTarget
 from storage.s3.events.targets import make_target
-from storage.s3.events.task import ErrandFailedError
+from storage.s3.events.task import TaskFailedError
 from storage.s3.settings import check_targets
 from tests.atoll.bus.rabbitmq import IS_INSTALLED, PASSWORD, USER, RabbitMQ, rabbitmq
 from tests.tiers import needs
@@ -78,7 +78,7 @@ async def test_an_exchange_that_is_not_there_is_awaited(
     server: RabbitMQ, target: Callable[[str], AmqpTarget]
 ) -> None:
     to = target("exchange=late&routing_key=x")
-    with pytest.raises(ErrandFailedError, match="late"):
+    with pytest.raises(TaskFailedError, match="late"):
         await to.send(b"1")
     with server.channel() as channel:
         channel.exchange_declare("late", "fanout", auto_delete=False)
@@ -91,7 +91,7 @@ async def test_an_event_that_no_queue_takes_may_be_one_that_failed(
     server: RabbitMQ, target: Callable[[str], AmqpTarget]
 ) -> None:
     to = target("routing_key=none&mandatory=on")
-    with pytest.raises(ErrandFailedError, match="NO_ROUTE"):
+    with pytest.raises(TaskFailedError, match="NO_ROUTE"):
         await to.send(b"1")
     with server.channel() as channel:
         channel.queue_declare("none", auto_delete=False)
@@ -109,7 +109,7 @@ async def test_what_the_server_refuses_was_not_delivered(
         channel.queue_declare("full", auto_delete=False, arguments=limits)
         to = target("routing_key=full")
         await to.send(b"1")
-        with pytest.raises(ErrandFailedError, match="MessageNacked"):
+        with pytest.raises(TaskFailedError, match="MessageNacked"):
             await to.send(b"2")
         channel.basic_get("full", no_ack=True)
         await to.send(b"3")
@@ -120,7 +120,7 @@ async def test_what_the_server_refuses_was_not_delivered(
 @installed
 async def test_a_wrong_password_is_told(server: RabbitMQ) -> None:
     url = f"amqp://{USER}:wrong@127.0.0.1:{server.port}/"
-    with pytest.raises(ErrandFailedError):
+    with pytest.raises(TaskFailedError):
         await AmqpTarget(real_world(), url, TIMEOUT_S).send(b"1")
 
 
@@ -131,12 +131,12 @@ async def test_tls_is_spoken_with_whom_we_trust_alone(
 ) -> None:
     url = f"amqps://{LOGIN}@localhost:{server.tls_port}/?routing_key=tls"
     async with aclosing(AmqpTarget(real_world(), url, TIMEOUT_S)) as to:
-        with pytest.raises(ErrandFailedError, match="CERTIFICATE_VERIFY_FAILED"):
+        with pytest.raises(TaskFailedError, match="CERTIFICATE_VERIFY_FAILED"):
             await to.send(b"1")
         monkeypatch.setenv("SSL_CERT_FILE", str(server.trust))
         await to.send(b"1")
     other_name = AmqpTarget(real_world(), url.replace("localhost", "127.0.0.1"), TIMEOUT_S)
-    with pytest.raises(ErrandFailedError, match="CERTIFICATE_VERIFY_FAILED"):
+    with pytest.raises(TaskFailedError, match="CERTIFICATE_VERIFY_FAILED"):
         await other_name.send(b"1")
 
 
@@ -146,9 +146,9 @@ async def test_a_server_that_is_silent_is_not_awaited_for_ever() -> None:
     async with listener:
         port = listener.socket.getsockname()[1]
         to = make_target(world, f"amqp://127.0.0.1:{port}/", 0.1)
-        with pytest.raises(ErrandFailedError, match="timed out"):
+        with pytest.raises(TaskFailedError, match="timed out"):
             await to.send(b"1")
-    with pytest.raises(ErrandFailedError, match="refused"):
+    with pytest.raises(TaskFailedError, match="refused"):
         await to.send(b"1")
 
 

@@ -10,7 +10,7 @@ import trio
 from storage.model.errors import UnavailableError
 from storage.model.mutation import ClearEvents
 from storage.s3.events.delivery import Delivery
-from storage.s3.events.task import Errand
+from storage.s3.events.task import Task
 from storage.sites.rule_duty import RuleDuty
 from tests.storage.s3.events.events_steps import SETTINGS, left_events, rule
 from tests.storage.s3.events.test_s3_event_delivery import listen
@@ -29,7 +29,7 @@ class Router:
         await trio.sleep(self.delays_s.get(event.name, 1))
         if event.name in self.failing:
             raise UnavailableError("1 of 3 replicas")
-        return [Errand("lane", partial(self._deliver, event.name))]
+        return [Task("lane", partial(self._deliver, event.name))]
 
     async def _deliver(self, name, _holders):
         self.delivered.append(name)

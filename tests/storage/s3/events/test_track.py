@@ -1,4 +1,4 @@
-"""Errands keep their order, and one that keeps failing holds up those about its object alone."""
+"""Tasks keep their order, and one that keeps failing holds up those about its object alone."""
 
 from __future__ import annotations
 
@@ -11,22 +11,22 @@ from hypothesis import strategies as st
 
 from storage.model.event import Event
 from storage.s3.events.task import (
-    Errand,
-    ErrandBlockedError,
-    ErrandDeclinedError,
-    ErrandFailedError,
-    ErrandHopelessError,
-    ErrandRefusedError,
+    Task,
+    TaskBlockedError,
+    TaskDeclinedError,
+    TaskFailedError,
+    TaskHopelessError,
+    TaskRefusedError,
 )
-from storage.s3.events.track import PAUSE_S_MAX, Task, Track
+from storage.s3.events.track import PAUSE_S_MAX, QueuedTask, Track
 
-Plan: TypeAlias = tuple[str, Sequence[type[ErrandFailedError]]]
-"""An object, and how errands about it fail before they succeed."""
+Plan: TypeAlias = tuple[str, Sequence[type[TaskFailedError]]]
+"""An object, and how tasks about it fail before they succeed."""
 
-FAILURES = (ErrandBlockedError, ErrandDeclinedError, ErrandFailedError, ErrandRefusedError)
+FAILURES = (TaskBlockedError, TaskDeclinedError, TaskFailedError, TaskRefusedError)
 
 
-def task(number: int, name: str) -> Task:
+def queued(number: int, name: str) -> QueuedTask:
     event = Event(
         number.to_bytes(12), "ObjectCreated:Put", "a", "photos", b"id", name, "", 1, "", "", "", ""
     )
@@ -34,17 +34,17 @@ def task(number: int, name: str) -> Task:
     async def run(_: object) -> None:
         raise NotImplementedError
 
-    return Task(event, Errand("lane", run))
+    return QueuedTask(event, Task("lane", run))
 
 
 def run(plans: Sequence[Plan], until_s: float = 1e9) -> tuple[list[int], list[int]]:
-    """Run the errands of a track; return which succeeded and which were given up, in order."""
+    """Run the tasks of a track; return which succeeded and which were given up, in order."""
     track, now_s = Track(), 0.0
     left = {number: list(failures) for number, (_, failures) in enumerate(plans)}
     done: list[int] = []
     given_up: list[int] = []
     for number, (name, _) in enumerate(plans):
-        track.add(task(number, name))
+        track.add(queued(number, name))
     while len(track) and now_s < until_s:
         found = track.next(now_s)
         if found is None:
@@ -66,7 +66,7 @@ def run(plans: Sequence[Plan], until_s: float = 1e9) -> tuple[list[int], list[in
     st.lists(
         st.tuples(
             st.sampled_from("abc"),
-            st.lists(st.sampled_from((*FAILURES, ErrandHopelessError)), max_size=12),
+            st.lists(st.sampled_from((*FAILURES, TaskHopelessError)), max_size=12),
         ),
         max_size=12,
     )
@@ -84,31 +84,31 @@ def test_all_are_run_and_those_of_an_object_in_order(plans: Sequence[Plan]) -> N
 
 @given(st.lists(st.integers(0, 20), max_size=8))
 def test_nobody_overtakes_while_the_other_side_cannot_be_reached(failures: list[int]) -> None:
-    plans = [(str(number), [ErrandBlockedError] * count) for number, count in enumerate(failures)]
+    plans = [(str(number), [TaskBlockedError] * count) for number, count in enumerate(failures)]
     assert run(plans) == (list(range(len(plans))), [])
 
 
 @given(st.sampled_from(FAILURES[1:]), st.integers(1, 5))
-def test_who_cannot_take_some_gets_the_others(failure: type[ErrandFailedError], count: int) -> None:
+def test_who_cannot_take_some_gets_the_others(failure: type[TaskFailedError], count: int) -> None:
     bad: list[Plan] = [(f"bad {number}", [failure] * 1000) for number in range(count)]
     good: list[Plan] = [(f"good {number}", []) for number in range(100)]
     done, _ = run([*bad, *good], until_s=10 * PAUSE_S_MAX * count)
     assert done == list(range(count, count + 100))
 
 
-def test_an_errand_stays_behind_the_one_it_follows() -> None:
-    plans: list[Plan] = [("a", [ErrandDeclinedError] * 3), ("b", []), ("a", []), ("c", [])]
+def test_a_task_stays_behind_the_one_it_follows() -> None:
+    plans: list[Plan] = [("a", [TaskDeclinedError] * 3), ("b", []), ("a", []), ("c", [])]
     assert run(plans) == ([1, 3, 0, 2], [])
 
 
 def test_the_oldest_makes_room_even_while_it_is_run() -> None:
     track = Track()
     for number, name in enumerate("aba"):
-        track.add(task(number, name))
+        track.add(queued(number, name))
     running = track.next(0)
     assert running is not None
     assert track.oldest is running
     assert track.remove(track.oldest, 0)
-    assert not track.failed(running, ErrandHopelessError, 0)
+    assert not track.failed(running, TaskHopelessError, 0)
     assert not track.succeeded(running, 0)
     assert len(track) == 2

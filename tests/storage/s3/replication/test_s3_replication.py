@@ -10,7 +10,7 @@ import trio
 from trio.testing import MockClock
 
 from storage.proxy.payloads.sealed import NoKeys
-from storage.s3.events.task import ErrandRefusedError
+from storage.s3.events.task import TaskRefusedError
 from storage.s3.settings import check_remotes
 from tests.distinct import distinct_bytes
 from tests.storage.s3.replication.replication_steps import (
@@ -207,7 +207,7 @@ async def test_what_does_not_open_stops_the_others_for_moments(
     )
     await tester.call("PutObject", Bucket="photos", Key="b", Body=b"2")
     counts = await settle(s3, seconds=40)
-    assert counts["events_retried"] == ErrandRefusedError.tries_max
+    assert counts["events_retried"] == TaskRefusedError.tries_max
     assert (counts["replication_failed"], counts["replicated"]) == (1, 1)
     found = await tester.call("HeadObject", Bucket="photos", Key="a")
     assert found["ReplicationStatus"] == "FAILED"

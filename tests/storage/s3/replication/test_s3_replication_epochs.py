@@ -1,4 +1,4 @@
-"""A ring change waits for what errands write to the store, but not for their destinations."""
+"""A ring change waits for what tasks write to the store, but not for their destinations."""
 
 from contextlib import contextmanager
 from contextvars import ContextVar
@@ -27,7 +27,7 @@ def request():
 
 
 @pytest.mark.parametrize(("arn", "written"), [(THERE, "photos"), (AWAY, DEFERRED_REPLICATION)])
-async def test_errands_register_their_writes(s3, tester, autojump_clock, monkeypatch, arn, written):
+async def test_tasks_register_their_writes(s3, tester, autojump_clock, monkeypatch, arn, written):
     memory, store, writes, transfers = s3.memory, s3.memory.store, set(), set()
     feed = Feed(store, request)
     await replicate(tester, rule(arn))

@@ -4,7 +4,7 @@ import pytest
 import trio
 
 from storage.replica import reads
-from storage.s3.events.task import ErrandFailedError
+from storage.s3.events.task import TaskFailedError
 from storage.s3.replication.replicator import Replicator
 from storage.s3.replication.sending import Sender
 from tests.storage.duties.test_failing_items import mover
@@ -19,12 +19,12 @@ async def deliver(s3, index, meanwhile=trio.lowlevel.checkpoint):
     memory = s3.memory
     events = await next(iter(memory.devices.values())).replica.read(reads.EVENTS, 0, 100)
     replicator = Replicator(memory.world, memory.store, SETTINGS, lambda *_: None)
-    (errand,) = await replicator.route(events[index].event)
+    (task,) = await replicator.route(events[index].event)
     await meanwhile()
     try:
-        await errand.run({})
-    except ErrandFailedError:
-        await errand.run({})  # as the keeper would
+        await task.run({})
+    except TaskFailedError:
+        await task.run({})  # as the keeper would
 
 
 async def replica_sizes(client):
