@@ -16,7 +16,7 @@ from atoll.errors import NotRunningError, OperatorError
 from atoll.world import World, wall_s
 
 if TYPE_CHECKING:  # imported when a command runs, so that `atoll --help` is fast
-    from storage.ledger.copy_count import Stock
+    from storage.ledger.copy_count import CopyCounts
     from storage.ledger.fsck import Findings
     from storage.ledger.opened import Opened
 
@@ -47,8 +47,8 @@ def durability(data: Path, as_json: bool) -> None:
     keep_quiet(world)
 
     with open_below(world, data.absolute()) as opened:
-        stock = trio.run(read_stock, world, data, opened)
-        _show(stock, opened, wall_s(world.clock), {}, as_json=as_json)
+        counts = trio.run(read_copy_counts, world, data, opened)
+        _show(counts, opened, wall_s(world.clock), {}, as_json=as_json)
 
 
 @click.command()
@@ -93,10 +93,10 @@ def fsck(data: Path, as_json: bool, no_payloads: bool, read_only: bool) -> None:
                 on_progress=lambda ring, done: bar.update(f"Checking {ring}", done=done, total=1),
             )
             findings = await world.threads.run(counter.run)
-            await _count_open(world, data, opened, findings.stock, reads_blocks=not no_payloads)
+            await _count_open(world, data, opened, findings.counts, reads_blocks=not no_payloads)
         if opened.is_running and not read_only:
             await _report(findings, opened)
-            for key in findings.stock.open.short:
+            for key in findings.counts.open.short:
                 await _seal(world, data, key)
         return findings
 
@@ -114,9 +114,9 @@ def fsck(data: Path, as_json: bool, no_payloads: bool, read_only: bool) -> None:
         for path in findings.dangling_names:
             click.echo(f"atoll: {path!r} is lost: its storage class has no data for it", err=True)
         opened.reasons.update(findings.failures)
-        findings.stock.silent |= opened.reasons.keys()
-        count_unreadable(findings.stock, opened.placement)
-        _show(findings.stock, opened, None, facts, as_json=as_json)
+        findings.counts.silent |= opened.reasons.keys()
+        count_unreadable(findings.counts, opened.placement)
+        _show(findings.counts, opened, None, facts, as_json=as_json)
         if findings.failures:  # ranges counted earlier include copies that are now unreadable
             sys.exit(EXIT_SHORT)
 
@@ -139,19 +139,19 @@ def _review_trash(data: Path) -> None:
         click.echo(f"atoll: objects restored from the trash: {restored}", err=True)
 
 
-async def read_stock(world: World, data: Path, opened: Opened) -> Stock:
+async def read_copy_counts(world: World, data: Path, opened: Opened) -> CopyCounts:
     """Count the copies of objects and volumes from the ledgers. On cancel: nothing has changed."""
     from storage.ledger.ledger import Ledger
     from storage.ledger.opened import reach_others
 
     async with reach_others(world, data, opened):
-        stock = await Ledger(opened.placement, opened.replicas).read()
-        await _count_open(world, data, opened, stock, reads_blocks=False)
-    return stock
+        counts = await Ledger(opened.placement, opened.replicas).read()
+        await _count_open(world, data, opened, counts, reads_blocks=False)
+    return counts
 
 
 async def _count_open(
-    world: World, data: Path, opened: Opened, stock: Stock, *, reads_blocks: bool
+    world: World, data: Path, opened: Opened, counts: CopyCounts, *, reads_blocks: bool
 ) -> None:
     """Add the open segments of volumes, if there ever were any."""
     from atoll.data_folder import DataFolder
@@ -161,7 +161,7 @@ async def _count_open(
     if any(StorageFolder(one.root).volumes.exists() for one in nodes_below(DataFolder(data))):
         from storage.volume.hosting.survey import survey
 
-        stock.open = await survey(world, opened, reads_blocks=reads_blocks)
+        counts.open = await survey(world, opened, reads_blocks=reads_blocks)
 
 
 async def _seal(world: World, data: Path, key: str) -> None:
@@ -196,15 +196,15 @@ async def _report(findings: Findings, opened: Opened) -> None:
 
 
 def _show(
-    stock: Stock, opened: Opened, now_s: float | None, facts: dict[str, int], *, as_json: bool
+    counts: CopyCounts, opened: Opened, now_s: float | None, facts: dict[str, int], *, as_json: bool
 ) -> None:
     """Print the result, and exit with the status for it."""
     from storage.ledger.durability import durability_lines
 
     if as_json:
-        click.echo(json.dumps(stock.facts() | facts, indent=2))
+        click.echo(json.dumps(counts.facts() | facts, indent=2))
     else:
-        for line in durability_lines(stock, opened.reasons, now_s):
+        for line in durability_lines(counts, opened.reasons, now_s):
             click.echo(line)
         if facts:
             click.echo(
@@ -212,9 +212,9 @@ def _show(
             )
         if facts.get("dangling"):
             click.echo(f"objects lost from the policy of their storage class: {facts['dangling']}")
-    if stock.lost or facts.get("dangling") or stock.unreadable or 0 in stock.open.short.values():
+    if counts.lost or facts.get("dangling") or counts.unreadable or 0 in counts.open.short.values():
         sys.exit(EXIT_LOST)
-    if stock.short or stock.open.short or stock.open.unknown:
+    if counts.short or counts.open.short or counts.open.unknown:
         sys.exit(EXIT_SHORT)
 
 

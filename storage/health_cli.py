@@ -98,7 +98,7 @@ async def _count_copies(
     """
     import trio
 
-    from storage.durability_cli import read_stock
+    from storage.durability_cli import read_copy_counts
     from storage.fleet.health import check_copies
     from storage.fleet.status_query import look_at_fleet
     from storage.ledger.opened import open_below
@@ -106,11 +106,13 @@ async def _count_copies(
     deadline = trio.current_time() + RECOUNT_S
     while True:
         with open_below(world, data) as opened:
-            stock = await read_stock(world, data, opened)
+            counts = await read_copy_counts(world, data, opened)
         devices = opened.rings.devices
-        missed = stock.silent & {one for one in devices if not opened.node.owns(devices[one])}
-        if missed & set(fleet["readable_devices"]) or (missed and (stock.unreadable or stock.lost)):
+        missed = counts.silent & {one for one in devices if not opened.node.owns(devices[one])}
+        if missed & set(fleet["readable_devices"]) or (
+            missed and (counts.unreadable or counts.lost)
+        ):
             fleet = await look_at_fleet(world, root, config)  # a node may have come or gone
         unreached = missed & set(fleet["readable_devices"])
         if not unreached or trio.current_time() >= deadline:
-            return list(check_copies(stock, unreached))
+            return list(check_copies(counts, unreached))

@@ -233,9 +233,11 @@ async def _measure(folder: Path, indexes: list[Index], count: int, now_ms: int) 
             name_hash, record = record_of(count + number, now_ms)
             nodes.writer.apply([[PutObject(0, name_hash, record, b"x", authority=Authority.PEER)]])
         begin_s = time.perf_counter()
-        stock = await nodes.ledger.read()
+        counts = await nodes.ledger.read()
         ledger_s = time.perf_counter() - begin_s
-        invariant(stock.distances == {1: DIFFERENCES, 2: count}, "the ledger knows what is missing")
+        invariant(
+            counts.distances == {1: DIFFERENCES, 2: count}, "the ledger knows what is missing"
+        )
         report, spent_s, size_bytes = await _pass(nodes)
         invariant(report.records_pulled == DIFFERENCES, "what was missing was sent", report=report)
     return [

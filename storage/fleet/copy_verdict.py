@@ -11,7 +11,7 @@ from collections.abc import Mapping, Set
 from typing import Any, NamedTuple
 
 Count = Mapping[str, Any]
-"""A `storage.ledger.copy_count.Stock.summary`."""
+"""A `storage.ledger.copy_count.CopyCounts.summary`."""
 
 
 class CopyVerdict(NamedTuple):

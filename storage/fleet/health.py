@@ -11,7 +11,7 @@ from atoll.status import failover_view
 from storage.fleet.repair_status import repair_findings
 from storage.fleet.status import FILLING, UP, lag_text
 from storage.fleet.upgrade_status import upgrade_findings
-from storage.ledger.copy_count import Stock
+from storage.ledger.copy_count import CopyCounts
 
 DUTY_FAILURES_MAX = 2
 
@@ -46,24 +46,24 @@ def _warning(check: str, message: str) -> Reason:
     return Reason(Severity.WARNING, check, message)
 
 
-def check_copies(stock: Stock, unreached: Collection[int] = ()) -> Iterator[Reason]:
+def check_copies(counts: CopyCounts, unreached: Collection[int] = ()) -> Iterator[Reason]:
     """Yield what is wrong with the copies of objects and volumes.
 
     Args:
-        stock: a count by this command.
+        counts: a count by this command.
         unreached: the devices that it missed, although their own nodes can read them.
     """
     if unreached:
         yield _unreached("this command", unreached)
         return
-    yield from check_objects(stock.summary())
-    for volume, copies in sorted(stock.open.short.items()):
+    yield from check_objects(counts.summary())
+    for volume, copies in sorted(counts.open.short.items()):
         if copies:
             yield _warning("volume_short", f"recent writes to volume {volume} lack a copy")
         else:
             yield critical("volume_lost", f"recent writes to volume {volume} have no readable copy")
-    if stock.open.unknown:
-        yield _warning("volumes_unknown", f"volumes cannot be checked: {stock.open.unknown}")
+    if counts.open.unknown:
+        yield _warning("volumes_unknown", f"volumes cannot be checked: {counts.open.unknown}")
 
 
 def check_counts(fleet: Mapping[str, Any]) -> Iterator[Reason]:
@@ -79,7 +79,7 @@ def _unreached(counter: str, devices: Collection[int]) -> Reason:
 
 
 def check_objects(counts: Mapping[str, Any]) -> Iterator[Reason]:
-    """Yield what is wrong with the copies of objects, given a `Stock.summary`."""
+    """Yield what is wrong with the copies of objects, given a `CopyCounts.summary`."""
     if lost := counts.get("lost"):
         yield critical("objects_lost", f"objects without a readable copy: {lost}")
     if unreadable := counts.get("unreadable"):

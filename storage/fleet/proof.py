@@ -21,11 +21,11 @@ async def prove_whole(running: Running, tell: Callable[[str], None]) -> None:
     """
     ledger, told = Ledger(running.node.placement, running.node.replicas), ""
     while True:
-        stock = await ledger.read()
-        if not stock.short and not stock.lost:
+        counts = await ledger.read()
+        if not counts.short and not counts.lost:
             return
-        silent = f"; silent: {sorted(stock.silent)}" if stock.silent else ""
-        line = f"{stock.short} partitions lack a copy or fragment{silent}"
+        silent = f"; silent: {sorted(counts.silent)}" if counts.silent else ""
+        line = f"{counts.short} partitions lack a copy or fragment{silent}"
         if line != told:
             tell(line)
             told = line

@@ -37,7 +37,7 @@ class Shape(NamedTuple):
 
 
 @dataclass(slots=True)
-class RangeStock:
+class RangeCounts:
     """The copies and fragments that a range has.
 
     Attributes:
@@ -73,7 +73,7 @@ class RangeStock:
 
 def add_up(
     states: Mapping[int, RangeState], shape: Shape, away: Collection[int] = ()
-) -> RangeStock | None:
+) -> RangeCounts | None:
     """Count the copies of a range without reading any of its entries.
 
     Args:
@@ -84,7 +84,7 @@ def add_up(
     Returns:
         The counted copies; None if devices differ, so that the entries must be read.
     """
-    stock = RangeStock()
+    counts = RangeCounts()
     holders = {number: state for number, state in states.items() if state.records}
     if any(state.damaged for state in states.values()):
         return None
@@ -93,13 +93,13 @@ def add_up(
     copies = len(holders.keys() - set(away))
     for state in list(holders.values())[:1]:
         coded = entries_of(state.coded)
-        stock.take(copies, entries_of(state.records) - coded)
+        counts.take(copies, entries_of(state.records) - coded)
         if coded:
             fragments = _fragments_of_all(state.coded, states, shape, away)
             if fragments is None:
                 return None
-            stock.take_coded(copies, fragments, coded, shape)
-    return stock
+            counts.take_coded(copies, fragments, coded, shape)
+    return counts
 
 
 def _fragments_of_all(
@@ -127,7 +127,7 @@ def count_marks(
     fragments: Mapping[int, Iterable[Fragment]],
     shape: Shape,
     away: Collection[int] = (),
-) -> RangeStock:
+) -> RangeCounts:
     """Count the copies of a range entry by entry.
 
     Args:
@@ -145,7 +145,7 @@ def count_marks(
         for one in some:
             if device not in away and not one.is_damaged:
                 numbers.setdefault((one.name_hash, one.write_id), set()).add(one.number)
-    stock = RangeStock()
+    counts = RangeCounts()
     for by_device in versions.values():
         newest = _newest(list(by_device.values()))
         copies = sum(
@@ -153,10 +153,10 @@ def count_marks(
         )
         if newest.state == State.DATA and newest.where == Where.FRAGMENTS:
             found = len(numbers.get((newest.name_hash, newest.payload_id), ()))
-            stock.take_coded(copies, found, 1, shape)
+            counts.take_coded(copies, found, 1, shape)
         else:
-            stock.take(copies, int(newest.state == State.DATA))
-    return stock
+            counts.take(copies, int(newest.state == State.DATA))
+    return counts
 
 
 def _newest(marks: Sequence[Mark]) -> Mark:
@@ -173,14 +173,14 @@ def _is_copy(mark: Mark, newest: Mark) -> bool:
 
 def count_alike(
     entries: Mapping[int, Mapping[bytes, Hashable]], away: Collection[int] = ()
-) -> RangeStock:
+) -> RangeCounts:
     """Count the copies of containers or accounts: the size of the largest group that agrees.
 
     Args:
         entries: what each device that answers reports about each of them.
         away: devices whose copies are not counted.
     """
-    stock = RangeStock()
+    counts = RangeCounts()
     for key in {key for held in entries.values() for key in held}:
         groups: dict[Hashable, set[int]] = {}
         for device, held in entries.items():
@@ -188,12 +188,12 @@ def count_alike(
                 groups.setdefault(held[key], set()).add(device)
         largest = max(map(len, groups.values()))
         counted = [len(group - set(away)) for group in groups.values() if len(group) == largest]
-        stock.take(max(counted), 0)
-    return stock
+        counts.take(max(counted), 0)
+    return counts
 
 
 @dataclass(slots=True)
-class RingStock:
+class RingCounts:
     """The copies and fragments that a ring has.
 
     Attributes:
@@ -240,7 +240,7 @@ class RingStock:
 
 
 @dataclass(slots=True)
-class OpenStock:
+class OpenSegmentCounts:
     """The open segments of volumes: their newest writes, which are no objects yet.
 
     Attributes:
@@ -261,7 +261,7 @@ class OpenStock:
 
 
 @dataclass(slots=True)
-class Stock:
+class CopyCounts:
     """The copies and fragments of everything.
 
     Attributes:
@@ -273,11 +273,11 @@ class Stock:
         epoch: the epoch of the rings by which the ledger has counted.
     """
 
-    rings: list[RingStock] = field(default_factory=list)
+    rings: list[RingCounts] = field(default_factory=list)
     distances: Counter[int] = field(default_factory=Counter)
     silent: set[int] = field(default_factory=set)
     unreadable: int = 0
-    open: OpenStock = field(default_factory=OpenStock)
+    open: OpenSegmentCounts = field(default_factory=OpenSegmentCounts)
     epoch: int = 0
 
     @property

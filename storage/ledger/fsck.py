@@ -21,7 +21,7 @@ from blake3 import blake3
 from atoll.world import DiskError
 from storage.device.pack_index import find_place
 from storage.device.payload import PayloadDamagedError, PayloadFolder
-from storage.ledger.copy_count import RingStock, Stock
+from storage.ledger.copy_count import CopyCounts, RingCounts
 from storage.ledger.remote_devices import Elsewhere
 from storage.model.account import AccountRecord, read_account
 from storage.model.blocks import BLOCK_SIZE_BYTES
@@ -82,7 +82,7 @@ class Findings:
     """The result of the count.
 
     Attributes:
-        stock: the counted copies of everything.
+        counts: the counted copies of everything.
         payload_bytes: bytes that were read and verified.
         damages: for each device, its damaged payloads, as mutations for its disk process.
         dangling: how many versions are lost because their tier object does not exist.
@@ -90,7 +90,7 @@ class Findings:
         failures: for each device that failed during the count, the reason.
     """
 
-    stock: Stock = field(default_factory=Stock)
+    counts: CopyCounts = field(default_factory=CopyCounts)
     payload_bytes: int = 0
     damages: dict[int, list[Mutation]] = field(default_factory=lambda: defaultdict(list))
     dangling: int = 0
@@ -164,7 +164,7 @@ class Fsck:
     def _count_ring(self, name: str, key: bytes, table: str, prefix: bytes) -> None:
         """Count a ring, range by range; skip ranges in which no device has anything."""
         size = self._placement.sizes()[key]
-        ring = RingStock(name, 1 << size.power, size.width)
+        ring = RingCounts(name, 1 << size.power, size.width)
         self._used = set().union(*self._each_other(lambda one: one.ranges(key)).values())
         number = self._next_range(table, prefix, 0)
         while number is not None:
@@ -185,13 +185,13 @@ class Fsck:
             for missing, distance, dangling, subrange in tallies:
                 ring.take(position_of(subrange or number, ring.partitions), missing)
                 if distance is not None:
-                    self._findings.stock.distances[distance] += 1
+                    self._findings.counts.distances[distance] += 1
                 if dangling:
                     self._findings.dangling += 1
                     if self._findings.dangling <= NAMES_MAX:
                         self._findings.dangling_names.append(dangling)
             number = self._next_range(table, prefix, number + 1)
-        self._findings.stock.rings.append(ring)
+        self._findings.counts.rings.append(ring)
 
     def _next_range(self, table: str, prefix: bytes, number: int) -> int | None:
         """Return the first range, from `number` on, in which a device has something."""
@@ -218,7 +218,7 @@ class Fsck:
             self._drop(device, str(error))
 
     def _drop(self, device: int, reason: str) -> None:
-        self._findings.stock.silent.add(device)
+        self._findings.counts.silent.add(device)
         self._findings.failures[device] = reason
         self._devices.pop(device, None)
         self._others.pop(device, None)

@@ -19,10 +19,10 @@ import trio
 from storage.device.comparison import ranges_mask
 from storage.device.ledger import RangeState, States
 from storage.ledger.copy_count import (
-    RangeStock,
-    RingStock,
+    CopyCounts,
+    RangeCounts,
+    RingCounts,
     Shape,
-    Stock,
     add_up,
     count_alike,
     count_marks,
@@ -56,12 +56,12 @@ class _Look(NamedTuple):
     """The result for a range, with the states that its devices had reported then."""
 
     states: Mapping[int, RangeState]
-    found: RangeStock
+    found: RangeCounts
 
 
 _RangeKey = tuple[bytes, int, frozenset[int]]
 _Doubts = dict[_RangeKey, Mapping[int, RangeState]]
-_Counts = dict[tuple[bytes, RingSize], dict[int, RangeStock]]
+_CountsByRange = dict[tuple[bytes, RingSize], dict[int, RangeCounts]]
 """The ranges of each ring when all devices last answered, within one read of the ledger."""
 
 
@@ -79,7 +79,7 @@ class Ledger:
         self._known: dict[tuple[int, bytes], States] = {}
         self._looks: dict[_RangeKey, _Look] = {}
 
-    async def read(self, *, away: Collection[int] = ()) -> Stock:
+    async def read(self, *, away: Collection[int] = ()) -> CopyCounts:
         """Return how many copies of everything exist now.
 
         On cancel: nothing has changed.
@@ -89,30 +89,32 @@ class Ledger:
                 device, the device can be removed.
         """
         doubts: _Doubts = {}
-        counts: _Counts = {}
+        by_range: _CountsByRange = {}
         silent: set[int] = set()
         for look in range(LOOKS_MAX):
             if look:
                 await trio.sleep(LOOK_AGAIN_S)
             before, doubts = doubts, {}
-            stock = await self._look(frozenset(away), doubts, counts)
-            if doubts == before and stock.silent <= silent:
+            counts = await self._look(frozenset(away), doubts, by_range)
+            if doubts == before and counts.silent <= silent:
                 break  # nothing seems short or silent, or it remains so
-            silent = stock.silent
-        return stock
+            silent = counts.silent
+        return counts
 
-    async def _look(self, away: frozenset[int], doubts: _Doubts, counts: _Counts) -> Stock:
+    async def _look(
+        self, away: frozenset[int], doubts: _Doubts, by_range: _CountsByRange
+    ) -> CopyCounts:
         """Count everything once; add ranges that may be short only for a moment to `doubts`."""
         # The placement changes in place, so all of it is read before the first wait.
-        stock, rings = Stock(epoch=self._placement.epoch), list(self._rings())
+        counts, rings = CopyCounts(epoch=self._placement.epoch), list(self._rings())
         looks: dict[_RangeKey, _Look] = {}
         for ring in rings:
             silent: set[int] = set()
             states = await self._states(ring, silent)
-            stock.silent |= silent
-            total = RingStock(ring.name, 1 << ring.size.power, ring.size.width)
-            earlier = None if stock.silent else counts.get((ring.key, ring.size))
-            current: dict[int, RangeStock] = {}
+            counts.silent |= silent
+            total = RingCounts(ring.name, 1 << ring.size.power, ring.size.width)
+            earlier = None if counts.silent else by_range.get((ring.key, ring.size))
+            current: dict[int, RangeCounts] = {}
             for number in sorted({one for held in states.values() for one in held}):
                 shape = of_range(ring.shapes, number)
                 here = {device: held[number] for device, held in states.items() if number in held}
@@ -121,12 +123,12 @@ class Ledger:
                 if found is None:
                     known = self._looks.get(key)
                     if known is None or known.states != here:
-                        known = await self._look_closer(ring, number, here, away, stock.silent)
+                        known = await self._look_closer(ring, number, here, away, counts.silent)
                     looks[key] = known
                     found = known.found
                 if found.missing(shape):
                     # In a busy cluster, each look finds writes in progress in other ranges.
-                    before = found if earlier is None else earlier.get(number, RangeStock())
+                    before = found if earlier is None else earlier.get(number, RangeCounts())
                     if before.missing(shape):
                         doubts[key] = here
                     else:
@@ -137,13 +139,13 @@ class Ledger:
                     total.take(partition, found.missing(shape))
                     total.prove(partition, min(one.proven_s for one in here.values()))
                 if ring.kind is None:
-                    stock.distances.update(found.distances)
-            stock.unreadable += _take_unreadable(total, ring.voters, silent)
-            stock.rings.append(total)
-            if not stock.silent:
-                counts[ring.key, ring.size] = current
+                    counts.distances.update(found.distances)
+            counts.unreadable += _take_unreadable(total, ring.voters, silent)
+            counts.rings.append(total)
+            if not counts.silent:
+                by_range[ring.key, ring.size] = current
         self._looks = looks
-        return stock
+        return counts
 
     def _rings(self) -> Iterator[_Ring]:
         sizes = self._placement.sizes()
@@ -225,18 +227,18 @@ class Ledger:
         return _Look({} if failed else states, found)
 
 
-def count_unreadable(stock: Stock, placement: Placement) -> None:
+def count_unreadable(counts: CopyCounts, placement: Placement) -> None:
     """Count the partitions whose devices are all silent as having no copy.
 
     No device reports their entries, so they would otherwise look empty, and therefore healthy.
     """
-    if not stock.silent:
+    if not counts.silent:
         return
-    for ring, voters in zip(stock.rings, placement.voters_of_all(), strict=True):
-        stock.unreadable += _take_unreadable(ring, voters, stock.silent)
+    for ring, voters in zip(counts.rings, placement.voters_of_all(), strict=True):
+        counts.unreadable += _take_unreadable(ring, voters, counts.silent)
 
 
-def _take_unreadable(ring: RingStock, voters: OfRanges, silent: set[int]) -> int:
+def _take_unreadable(ring: RingCounts, voters: OfRanges, silent: set[int]) -> int:
     """Do `count_unreadable` for one ring, and return the number of such partitions."""
     if not silent:
         return 0

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Mapping
 import trio
 
 from atoll.ticking import is_idle, rest
-from storage.ledger.copy_count import Stock
+from storage.ledger.copy_count import CopyCounts
 from storage.replica.interface import Replica
 
 INTERVAL_S_MIN = 2.0
@@ -20,7 +20,9 @@ IDLE_PAUSE_S = 60.0
 
 
 async def poll_ledger(
-    read: Callable[[], Awaitable[Stock]], replicas: Mapping[int, Replica], epoch: Callable[[], int]
+    read: Callable[[], Awaitable[CopyCounts]],
+    replicas: Mapping[int, Replica],
+    epoch: Callable[[], int],
 ) -> None:
     """Call `read` until cancelled. New rings end the pause, because they need other copies."""
 
@@ -29,11 +31,11 @@ async def poll_ledger(
 
     while True:
         start_s, read_epoch, devices = trio.current_time(), epoch(), reachable()
-        stock = await read()
+        counts = await read()
         end_s = trio.current_time()
         while True:
             await rest(INTERVAL_S_MIN)
-            if stock.short or reachable() != devices:
+            if counts.short or reachable() != devices:
                 pause_s = PAUSES_URGENT * (end_s - start_s)
             else:
                 pause_s = max(PAUSES * (end_s - start_s), IDLE_PAUSE_S if is_idle() else 0)

@@ -42,7 +42,7 @@ from storage.importer import runner
 from storage.importer.copier import Copier
 from storage.importer.fall_through import FallThrough
 from storage.importer.sources import Sources
-from storage.ledger.copy_count import Stock
+from storage.ledger.copy_count import CopyCounts
 from storage.ledger.ledger import Ledger
 from storage.ledger.polling import poll_ledger
 from storage.metrics import DEVICE_SHARDS, IMPORTS, KEEPER_ACTIONS
@@ -54,11 +54,11 @@ from storage.processes.feature_duty import follow_record
 from storage.processes.keeper_lifecycle import LifecycleJobs
 from storage.processes.keeper_metrics import (
     report_audits,
+    report_copy_counts,
     report_duties,
     report_latencies,
     report_node,
     report_repair,
-    report_stock,
 )
 from storage.processes.keeper_options import KeeperOptions
 from storage.processes.keeper_priority import KeeperPriority
@@ -277,15 +277,15 @@ class Keeper:
         """Read the ledger regularly, for metrics and `atoll status`."""
         ledger = Ledger(self._node.placement, self._node.replicas)
 
-        async def read() -> Stock:
-            stock = await ledger.read()
-            self._durability = stock.summary()
+        async def read() -> CopyCounts:
+            counts = await ledger.read()
+            self._durability = counts.summary()
             if self._reconstruction is not None:
                 coded = {f"objects-{one.number}" for one in self._node.placement.erasure_policies}
-                short = sum(len(ring.short) for ring in stock.rings if ring.name in coded)
+                short = sum(len(ring.short) for ring in counts.rings if ring.name in coded)
                 self._reconstruction.short = short
-            report_stock(self._metrics, self._node, stock)
-            return stock
+            report_copy_counts(self._metrics, self._node, counts)
+            return counts
 
         await poll_ledger(read, self._node.replicas, lambda: self._node.follower.step_epoch)
 

@@ -10,7 +10,7 @@ from storage.auditor.dates import AuditAges
 from storage.duties.duty import Duties
 from storage.fleet.healer import Healer, RepairState
 from storage.fleet.healing import Guard
-from storage.ledger.copy_count import Stock
+from storage.ledger.copy_count import CopyCounts
 from storage.node.node import Node
 from storage.node.roster import Roster
 
@@ -75,18 +75,18 @@ def report_duties(metrics: Metrics, duties: Duties) -> None:
             metrics.gauge(table.KEEPER_ROUND_SECONDS)[labels] = duty.round_s
 
 
-def report_stock(metrics: Metrics, node: Node, stock: Stock) -> None:
+def report_copy_counts(metrics: Metrics, node: Node, counts: CopyCounts) -> None:
     """Set the gauges of the copies that the ledger counts, and of this node's devices."""
-    metrics.gauge(table.PARTITIONS_SHORT)[()] = stock.short
-    metrics.gauge(table.PARTITIONS_UNREADABLE)[()] = stock.unreadable
-    metrics.gauge(table.OBJECTS)[()] = stock.distances.total()
-    metrics.gauge(table.OBJECTS_LOST)[()] = stock.lost
+    metrics.gauge(table.PARTITIONS_SHORT)[()] = counts.short
+    metrics.gauge(table.PARTITIONS_UNREADABLE)[()] = counts.unreadable
+    metrics.gauge(table.OBJECTS)[()] = counts.distances.total()
+    metrics.gauge(table.OBJECTS_LOST)[()] = counts.lost
     metrics.gauge(table.OBJECTS_BY_REDUNDANCY).set_all(
-        {(str(failures),): count for failures, count in stock.distances.items()}
+        {(str(failures),): count for failures, count in counts.distances.items()}
     )
     metrics.gauge(table.DEVICE_DOWN).set_all(
         {
-            (str(number),): int(number in stock.silent)
+            (str(number),): int(number in counts.silent)
             for number, device in node.follower.rings.devices.items()
             if node.identity.owns(device)
         }

@@ -36,7 +36,7 @@ from storage.device.journal import Journal
 from storage.device.pack_appender import PackAppender
 from storage.device.transaction import Transaction
 from storage.fleet import copy_verdict
-from storage.ledger.copy_count import RangeStock
+from storage.ledger.copy_count import RangeCounts
 from storage.ledger.copy_count import Shape as CodedShape
 from storage.model.mutation import Outcome, PutRow, Status
 from storage.model.row import Counters
@@ -269,10 +269,10 @@ def _one(real: Real, voters: int) -> int:
 
 
 def _overlook_parity(
-    real: Real, stock: Any, copies: int, fragments: int, objects: int, shape: CodedShape
+    real: Real, counts: Any, copies: int, fragments: int, objects: int, shape: CodedShape
 ) -> None:
     has_data = fragments >= shape.data_count
-    real(stock, copies, shape.fragments if has_data else fragments, objects, shape)
+    real(counts, copies, shape.fragments if has_data else fragments, objects, shape)
 
 
 BUGS = {
@@ -558,7 +558,7 @@ BUGS = {
     ),
     "overlooked-parity": Bug(
         "the ledger does not miss parity",
-        (Patch(RangeStock, "take_coded", _overlook_parity),),
+        (Patch(RangeCounts, "take_coded", _overlook_parity),),
         (shaped(Shape(4, 1, 3, 1, coded=(2, 2))), CODED, EMPTIED),
         nodes=4,
         is_rare=True,

@@ -18,7 +18,7 @@ from atoll.world import wall_s
 from atoll.world.interface import T
 from atoll.world.simulated import simulated_world
 from storage.device.pack_index import walk_sparse_packs
-from storage.ledger.copy_count import Stock
+from storage.ledger.copy_count import CopyCounts
 from storage.ledger.fsck import Findings, Fsck, OpenDevice
 from storage.ledger.ledger import Ledger
 from storage.model.due import DueKind, read_due
@@ -106,10 +106,10 @@ class Quiet:
             raise ViolationError(f"devices {waiting} are not filled, or clocks seem to be off")
         for _ in range(HEAL_S_MAX):
             found = self._look_at_disks(None, reads_payloads=has_rotted)
-            if not (found.damages or found.stock.short or self._owes_rows()):
+            if not (found.damages or found.counts.short or self._owes_rows()):
                 return
             await trio.sleep(1)
-        raise ViolationError(f"nobody makes it whole: {dict(found.damages)}, {found.stock}")
+        raise ViolationError(f"nobody makes it whole: {dict(found.damages)}, {found.counts}")
 
     async def check(self, activities: Sequence[Activity]) -> None:
         """Read everything, let the activities finish, and check the result.
@@ -325,13 +325,15 @@ class Quiet:
         """
         for _ in range(LEDGER_ATTEMPTS_MAX):
             before = self._count(away)
-            stock = await self._anyone(lambda _: self._read_ledger(away))
-            if stock.silent.difference(self._cluster.lost) or before != self._count(away):
+            counts = await self._anyone(lambda _: self._read_ledger(away))
+            if counts.silent.difference(self._cluster.lost) or before != self._count(away):
                 continue
-            expect(_numbers(stock) == before, f"the ledger says {_numbers(stock)}, disks {before}")
+            expect(
+                _numbers(counts) == before, f"the ledger says {_numbers(counts)}, disks {before}"
+            )
             return
 
-    async def _read_ledger(self, away: int | None) -> Stock:
+    async def _read_ledger(self, away: int | None) -> CopyCounts:
         node = self._cluster.workers[0].node
         if node is None:
             raise ConnectionRefusedError("the worker is gone")
@@ -352,7 +354,7 @@ class Quiet:
         known = self._counted.get(away)
         if known is not None and known[0] == commits:
             return known[1]
-        found = _numbers(self._look_at_disks(away, reads_payloads=False).stock)
+        found = _numbers(self._look_at_disks(away, reads_payloads=False).counts)
         self._counted[away] = commits, found
         return found
 
@@ -381,6 +383,6 @@ class Quiet:
 _LISTINGS = (DueKind.LIST, DueKind.LIST_NAME)
 
 
-def _numbers(stock: Stock) -> object:
+def _numbers(counts: CopyCounts) -> object:
     """Return the numbers that must agree: copies of partitions, and distances from loss."""
-    return {ring.name: ring.copies for ring in stock.rings}, dict(stock.distances)
+    return {ring.name: ring.copies for ring in counts.rings}, dict(counts.distances)

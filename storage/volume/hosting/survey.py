@@ -10,7 +10,7 @@ import trio
 from atoll.failures import Failure, NotFoundError
 from atoll.object_store import Account
 from atoll.world import World
-from storage.ledger.copy_count import OpenStock
+from storage.ledger.copy_count import OpenSegmentCounts
 from storage.ledger.opened import Opened
 from storage.model.path import PathHasher
 from storage.model.reserved import SYSTEM_ACCOUNT, VOLUMES
@@ -34,9 +34,9 @@ from storage.volume.waiting import gather
 REPAIR_S_MAX: Final = 3.0
 
 
-async def survey(world: World, opened: Opened, *, reads_blocks: bool) -> OpenStock:
+async def survey(world: World, opened: Opened, *, reads_blocks: bool) -> OpenSegmentCounts:
     """Count the copies of all open segments. Those on other machines count if these answer."""
-    stock, layout, account = OpenStock(), Layout(), _account(world, opened)
+    counts, layout, account = OpenSegmentCounts(), Layout(), _account(world, opened)
     devices = {one: SegmentFiles(world, root, layout, 0) for one, root in opened.roots.items()}
 
     async def read(copy: Copy, offset: int, size_bytes: int) -> bytearray:
@@ -51,9 +51,9 @@ async def survey(world: World, opened: Opened, *, reads_blocks: bool) -> OpenSto
     async def count(name: str) -> None:
         try:
             for copies in await audit.run(partial(_register, account, name)):
-                stock.take(name.removeprefix(REGISTERS), copies, wanted)
+                counts.take(name.removeprefix(REGISTERS), copies, wanted)
         except (Failure, DamagedError) as error:
-            stock.unknown = str(error)
+            counts.unknown = str(error)
 
     async with trio.open_nursery() as nursery:
         for client in opened.clients.values():  # a read completes a write that is under way
@@ -64,9 +64,9 @@ async def survey(world: World, opened: Opened, *, reads_blocks: bool) -> OpenSto
                 await gather(count, [one.name for one in page])
                 last = page[-1].name
         except Failure as error:
-            stock.unknown = str(error)
+            counts.unknown = str(error)
         nursery.cancel_scope.cancel()
-    return stock
+    return counts
 
 
 def _account(world: World, opened: Opened) -> Account:

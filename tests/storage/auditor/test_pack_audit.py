@@ -169,4 +169,4 @@ async def test_fsck_blames_no_payload_for_an_index_that_cannot_locate_it(
     vanished = Mock(snapshot=Mock(side_effect=IndexFailedError("No such device")))
     monkeypatch.setattr(store.memory.devices[0].payloads, "index", vanished)
     findings = fsck(store.memory)
-    assert (findings.stock.silent, findings.damages) == ({0}, {})
+    assert (findings.counts.silent, findings.damages) == ({0}, {})

@@ -79,8 +79,8 @@ class Scene:
             listed = await store.list_objects(container, Query())
             assert sorted(one.name for one in listed) == sorted(names)
             node = self.worker.node
-            stock = await Ledger(node.placement, node.replicas).read()
-            assert (stock.short, stock.lost) == (0, 0)
+            counts = await Ledger(node.placement, node.replicas).read()
+            assert (counts.short, counts.lost) == (0, 0)
 
         await self.call(look)
 

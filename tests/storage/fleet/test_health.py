@@ -18,7 +18,7 @@ from storage.fleet.health import (
 )
 from storage.fleet.status import fleet_status
 from storage.health_cli import health
-from storage.ledger.copy_count import OpenStock, Stock
+from storage.ledger.copy_count import CopyCounts, OpenSegmentCounts
 from storage.placement.rings_file import Stage
 from tests.storage.fleet.fleet_samples import address, first_rings
 
@@ -99,18 +99,18 @@ def test_repair(repair, message):
 
 
 @pytest.mark.parametrize(
-    ("stock", "severity", "checks"),
+    ("counts", "severity", "checks"),
     [
-        (Stock(distances=Counter({1: 5})), OK, []),  # a cloud with one replica
-        (Stock(distances=Counter({0: 1})), CRITICAL, ["objects_lost"]),
-        (Stock(unreadable=1), CRITICAL, ["unreadable"]),
-        (Stock(open=OpenStock(short={"default/a": 2})), WARNING, ["volume_short"]),
-        (Stock(open=OpenStock(short={"default/a": 0})), CRITICAL, ["volume_lost"]),
-        (Stock(open=OpenStock(unknown="no majority")), WARNING, ["volumes_unknown"]),
+        (CopyCounts(distances=Counter({1: 5})), OK, []),  # a cloud with one replica
+        (CopyCounts(distances=Counter({0: 1})), CRITICAL, ["objects_lost"]),
+        (CopyCounts(unreadable=1), CRITICAL, ["unreadable"]),
+        (CopyCounts(open=OpenSegmentCounts(short={"default/a": 2})), WARNING, ["volume_short"]),
+        (CopyCounts(open=OpenSegmentCounts(short={"default/a": 0})), CRITICAL, ["volume_lost"]),
+        (CopyCounts(open=OpenSegmentCounts(unknown="no majority")), WARNING, ["volumes_unknown"]),
     ],
 )
-def test_copies(stock, severity, checks):
-    assert summary(check_copies(stock)) == (severity, checks)
+def test_copies(counts, severity, checks):
+    assert summary(check_copies(counts)) == (severity, checks)
 
 
 def test_services():

@@ -14,7 +14,7 @@ import trio
 from storage.auditor.auditor import Auditor
 from storage.device.folder import DeviceFolder
 from storage.duties.duty import free_duty
-from storage.ledger.copy_count import Stock
+from storage.ledger.copy_count import CopyCounts
 from storage.ledger.fsck import Findings, Fsck, OpenDevice
 from storage.ledger.ledger import LOOK_AGAIN_S, Ledger
 from storage.ledger.remote_devices import Elsewhere
@@ -72,15 +72,15 @@ def fsck(env: MemoryStore) -> Findings:
     return Fsck(env.placement, env.hasher, devices).run()
 
 
-async def agreed(env: MemoryStore, ledger: Ledger | None = None) -> Stock:
+async def agreed(env: MemoryStore, ledger: Ledger | None = None) -> CopyCounts:
     """Return what the ledger says, once it was compared with the disks."""
-    stock = await (ledger or ledger_of(env)).read()
+    counts = await (ledger or ledger_of(env)).read()
     counted = fsck(env)
     assert counted.damages == {}
-    assert stock.distances == counted.stock.distances
-    for told, found in zip(stock.rings, counted.stock.rings, strict=True):
+    assert counts.distances == counted.counts.distances
+    for told, found in zip(counts.rings, counted.counts.rings, strict=True):
         assert (told.name, told.copies) == (found.name, found.copies)
-    return stock
+    return counts
 
 
 async def test_all_is_whole(autojump_clock: object) -> None:
@@ -89,8 +89,8 @@ async def test_all_is_whole(autojump_clock: object) -> None:
         for number in range(20):
             await put(env, container, f"o{number}", LARGE if number % 4 == 0 else SMALL)
         await env.store.delete_object(container, "o3")
-        stock = await agreed(env)
-        assert (stock.short, stock.lost, stock.distances) == (0, 0, {3: 19})
+        counts = await agreed(env)
+        assert (counts.short, counts.lost, counts.distances) == (0, 0, {3: 19})
 
 
 async def test_a_device_that_is_away(autojump_clock: object) -> None:
@@ -105,13 +105,13 @@ async def test_a_device_that_is_away(autojump_clock: object) -> None:
         assert gone.short > 0
         env.devices[1].replica.failed = "away"
         await put(env, container, "later", SMALL)
-        stock = await agreed(env, ledger)
-        assert stock.distances == {2: 11}
-        assert stock.silent == {1}
+        counts = await agreed(env, ledger)
+        assert counts.distances == {2: 11}
+        assert counts.silent == {1}
         env.devices[1].replica.failed = None
-        stock = await agreed(env, ledger)
-        assert stock.distances == {2: 1, 3: 10}
-        assert stock.short == 2  # that of the object, and that of its container
+        counts = await agreed(env, ledger)
+        assert counts.distances == {2: 1, 3: 10}
+        assert counts.short == 2  # that of the object, and that of its container
 
 
 async def test_what_one_device_has_alone_keeps_it(autojump_clock: object) -> None:
@@ -137,9 +137,9 @@ async def test_a_damaged_copy_is_missed(autojump_clock: object, data: bytes) -> 
             assert record is not None
             spoil(device.index, device.payloads, record.write_id)
             await device.replica.commit([MarkDamaged(0, name_hash, record.write_id)], 5.0)
-            stock = await agreed(env)
-            assert (stock.distances, stock.short) == (distances, 1)
-        assert stock.lost == 1
+            counts = await agreed(env)
+            assert (counts.distances, counts.short) == (distances, 1)
+        assert counts.lost == 1
 
 
 async def test_undiscovered_damage_is_found_by_the_count_alone(autojump_clock: object) -> None:
@@ -152,7 +152,7 @@ async def test_undiscovered_damage_is_found_by_the_count_alone(autojump_clock: o
         flip(device.payloads, record.write_id, 70_000)
         assert (await ledger_of(env).read()).short == 0
         found = fsck(env)
-        assert (found.stock.short, found.stock.distances) == (1, {1: 1})
+        assert (found.counts.short, found.counts.distances) == (1, {1: 1})
         [(number, asks)] = found.damages.items()
         await env.devices[number].replica.commit(asks, 5.0)  # as the command has the device do
         assert (await agreed(env)).short == 1
@@ -168,7 +168,7 @@ async def test_a_broken_entry_is_missed_once_the_audit_has_found_it(
         device = env.devices[0]
         table = device.index.tables["objects"]
         table.put(table.keys[1], table.values[table.keys[1]][:-1] + b"\xff")
-        assert fsck(env).stock.distances == {1: 1, 2: 2}
+        assert fsck(env).counts.distances == {1: 1, 2: 2}
         folder = DeviceFolder(env.disk, Path("/d0"))
         duty = free_duty(env.world.clock)
         auditor = Auditor(env.world, device.index, folder, device.replica, duty)
@@ -198,9 +198,9 @@ async def test_parity_counts(autojump_clock: object) -> None:
                 lose(payloads, file_name(record.write_id, number))
             group = [ask(0, name_hash, record.write_id, number)]
             await env.devices[own[number]].replica.commit(group, 5.0)
-            stock = await agreed(env)
-            assert (stock.distances, stock.short) == (distances, 1)
-        assert stock.rings[-1].copies[min(stock.rings[-1].short)] == 3
+            counts = await agreed(env)
+            assert (counts.distances, counts.short) == (distances, 1)
+        assert counts.rings[-1].copies[min(counts.rings[-1].short)] == 3
 
 
 Hurt = Callable[[MemoryStore, ContainerRecord, random.Random], Awaitable[None]]
@@ -316,5 +316,5 @@ async def test_a_range_whose_entries_cannot_be_read_is_not_whole(autojump_clock,
         env.devices[1].replica.failed = None
         timeout = AsyncMock(side_effect=ReplicaFailedError(0, "no answer in time"))
         monkeypatch.setattr("storage.ledger.ledger.marks_of", timeout)
-        stock = await ledger_of(env).read()
-        assert (len(stock.rings[-1].short), stock.lost) == (1, 0)
+        counts = await ledger_of(env).read()
+        assert (len(counts.rings[-1].short), counts.lost) == (1, 0)

@@ -7,7 +7,7 @@ import pytest
 import trio
 
 from atoll.ticking import set_idle, share_ticks
-from storage.ledger.copy_count import Stock
+from storage.ledger.copy_count import CopyCounts
 from storage.ledger.polling import poll_ledger
 
 
@@ -27,7 +27,7 @@ async def test_a_change_shortens_the_pause(autojump_clock, change, at_s, next_re
     async def read():
         starts_s.append(trio.current_time())
         await trio.sleep(2)
-        return Stock()
+        return CopyCounts()
 
     with trio.move_on_after(63):
         async with trio.open_nursery() as nursery:
@@ -42,7 +42,7 @@ async def test_an_idle_node_reads_once_a_minute_until_a_device_fails(autojump_cl
 
     async def read():
         starts_s.append(trio.current_time())
-        return Stock()
+        return CopyCounts()
 
     share_ticks(Random(7))
     set_idle(idle=True)

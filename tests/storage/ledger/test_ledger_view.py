@@ -39,8 +39,8 @@ async def test_devices_that_answer_late_once_are_asked_again(late_reads):
             raise ReplicaFailedError(number, "did not answer in time")
 
     async with memory_store(devices=3, replicas=3) as env:
-        stock = await watched_ledger(env, time_out).read()
-        assert (stock.unreadable, stock.short, stock.silent) == (0, 0, set())
+        counts = await watched_ledger(env, time_out).read()
+        assert (counts.unreadable, counts.short, counts.silent) == (0, 0, set())
 
 
 async def test_a_ring_that_was_read_is_not_unreadable():
@@ -49,9 +49,9 @@ async def test_a_ring_that_was_read_is_not_unreadable():
             raise ReplicaFailedError(number, "did not answer in time")
 
     async with memory_store(devices=3, replicas=3) as env:
-        stock = await watched_ledger(env, time_out).read()
-        assert [ring.name for ring in stock.rings if ring.short] == ["objects-0"]
-        assert stock.unreadable == stock.rings[-1].partitions
+        counts = await watched_ledger(env, time_out).read()
+        assert [ring.name for ring in counts.rings if ring.short] == ["objects-0"]
+        assert counts.unreadable == counts.rings[-1].partitions
 
 
 async def test_a_device_whose_entries_cannot_be_read_is_named():
@@ -65,9 +65,9 @@ async def test_a_device_whose_entries_cannot_be_read_is_named():
         env.devices[2].replica.failed = "away"
         await put(env, container, "a", SMALL + b"!")
         env.devices[2].replica.failed = None
-        stock = await watched_ledger(env, time_out).read()
-        assert stock.short
-        assert stock.silent == {0, 1, 2}
+        counts = await watched_ledger(env, time_out).read()
+        assert counts.short
+        assert counts.silent == {0, 1, 2}
 
 
 async def test_new_rings_during_a_count_do_not_mix_with_the_old_ones():
@@ -76,5 +76,5 @@ async def test_new_rings_during_a_count_do_not_mix_with_the_old_ones():
         raise ReplicaFailedError(number, "rings of epoch 0 no longer hold")
 
     async with memory_store(devices=3, replicas=3) as env:
-        stock = await watched_ledger(env, adopt).read()
-        assert [ring.name for ring in stock.rings][-2:] == ["objects-0", "objects-1"]
+        counts = await watched_ledger(env, adopt).read()
+        assert [ring.name for ring in counts.rings][-2:] == ["objects-0", "objects-1"]

@@ -51,8 +51,8 @@ async def test_a_damaged_copy_is_made_whole(autojump_clock: object, data: bytes)
         assert await repair_of(env, 0).run_once() == RepairReport(mended=1)
         assert (await agreed(env)).distances == {2: 1, 3: 1}
         assert await repair_of(env, 2).run_once() == RepairReport(mended=1)
-        stock = await agreed(env)
-        assert (stock.distances, stock.short) == ({3: 2}, 0)
+        counts = await agreed(env)
+        assert (counts.distances, counts.short) == ({3: 2}, 0)
 
 
 async def test_the_last_good_copy_may_be_damaged_as_well(autojump_clock: object) -> None:

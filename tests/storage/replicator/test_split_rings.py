@@ -138,9 +138,9 @@ async def test_the_subranges_of_one_range_move_separately(autojump_clock):
             for value in hashes.values()
             if 0 in env.placement.object(0, value)
         }
-        for stock in (await ledger_of(env).read(), fsck(env).stock):
-            assert set(stock.rings[-1].short) == lacking != set()
-            assert stock.distances.total() == len(hashes)
+        for counts in (await ledger_of(env).read(), fsck(env).counts):
+            assert set(counts.rings[-1].short) == lacking != set()
+            assert counts.distances.total() == len(hashes)
 
 
 async def test_the_audit_finds_a_lost_sum_of_a_subrange():

@@ -202,8 +202,8 @@ async def test_a_partly_purged_root_has_all_its_copies(four, autojump_clock):
     await four.devices[four.placement.container(name_hash)[0]].replica.take(
         [PurgeRows(name_hash)], 1
     )
-    stock = await ledger_of(four).read()
-    assert stock.short == fsck(four).stock.short == 0
+    counts = await ledger_of(four).read()
+    assert counts.short == fsck(four).counts.short == 0
     for device in four.devices.values():
         findings = await audit_collections(
             device.index, Collections.CONTAINERS, range_of(name_hash), free_duty(four.world.clock)

@@ -60,11 +60,11 @@ class Client:
 
     async def short(self):
         node = self.scene.worker.node
-        stock = await self.scene.call(lambda _: Ledger(node.placement, node.replicas).read())
-        assert not stock.lost
-        checks = [reason.check for reason in check_objects(stock.summary())]
-        assert ("copies_missing" in checks) == bool(stock.short)
-        return stock.short
+        counts = await self.scene.call(lambda _: Ledger(node.placement, node.replicas).read())
+        assert not counts.lost
+        checks = [reason.check for reason in check_objects(counts.summary())]
+        assert ("copies_missing" in checks) == bool(counts.short)
+        return counts.short
 
 
 def impair(scene, fault, delay_s=DELAY_S):
