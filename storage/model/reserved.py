@@ -32,8 +32,8 @@ DIRECTORIES: Final = "iam"
 SYNCHRONIZED: Final = "sync"
 """Its container of notes: one object for each container with changes to send to other clusters."""
 
-QUOTA_LEDGERS: Final = "quotas"
-"""Its container of quota ledgers: one object for each limited container or account."""
+QUOTA_SLICE_TABLES: Final = "quotas"
+"""Its container of quotas' slice tables: one object for each limited container or account."""
 
 RINGS: Final = "rings"
 """Its container of the newest rings: one object."""

@@ -68,8 +68,8 @@ from storage.proxy.payloads.encryption import StoreEncryption
 from storage.proxy.payloads.reading import InlinePayload
 from storage.proxy.payloads.sealed import NoKeys, OpenSealed, SealKeys
 from storage.proxy.policy_moves import OpenEither, change_at_home
-from storage.proxy.quotas.ledger import Ledgers
 from storage.proxy.quotas.quotas import Quotas
+from storage.proxy.quotas.slice_table import SliceTables
 from storage.proxy.quotas.usage import Usages
 from storage.proxy.registers.listing_repair import ListingRepair
 from storage.proxy.registers.records import assemble
@@ -124,7 +124,7 @@ class Store:
         self._amendments = Amendments(records)
         self.refunds = Refunds(context, self, self._amendments)
         usages = Usages(context, self.containers, self.accounts, self.refunds.collect)
-        self.quotas = Quotas(context, Ledgers(self), usages)  # ledgers are objects of the store
+        self.quotas = Quotas(context, SliceTables(self), usages)  # the tables are stored objects
         self.collector = Collector(self)
         self.migration = NameMigration(records, self.payloads, self.collector)
         self.deletions = Deletions(records)

@@ -1,9 +1,9 @@
-"""A process's lease on one quota: its slice in the ledger, and what it spent of that.
+"""A process's lease on one quota: its entry in the slice table, and what it spent of that.
 
-The ledger's amount for a lease is never less than what was taken from the lease and does not show
-in the usage yet. So whoever wants a slice reads first the ledger, then the usage: every write is in
+The table's amount for a lease is never less than what was taken from the lease and does not show
+in the usage yet. So whoever wants a slice reads first the table, then the usage: every write is in
 at least one of the two. For the same reason, a slice shrinks only by writes that were acknowledged
-before the ledger was read: the usage, which is read later, includes them.
+before the table was read: the usage, which is read later, includes them.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from atoll.branch import Branch
 from atoll.world import World, wall_ms
 from storage.model.errors import QuotaExceededError, UnavailableError
 from storage.model.quotas import NOTHING, Amount, Scope, grant
-from storage.proxy.quotas.ledger import Ledger, Ledgers, Slice
+from storage.proxy.quotas.slice_table import Slice, SliceTable, SliceTables
 from storage.proxy.quotas.usage import Usages
 
 IDLE_S: Final = 0.5
@@ -39,7 +39,7 @@ class _Answer(Enum):
 
     TAKEN = auto()
     RACED = auto()
-    """Another process changed the ledger."""
+    """Another process changed the table."""
     NO_ROOM = auto()
     """The usage and the slices together leave too little."""
 
@@ -56,12 +56,12 @@ class QuotaLease:
     """
 
     def __init__(
-        self, world: World, ledgers: Ledgers, usages: Usages, scope: Scope, deadline_s: float
+        self, world: World, tables: SliceTables, usages: Usages, scope: Scope, deadline_s: float
     ) -> None:
         self.scope = scope
         self.users = 0
         self._world = world
-        self._ledgers = ledgers
+        self._tables = tables
         self._usages = usages
         self._deadline_ms = int(1000 * deadline_s)
         self._holder = world.random.randbytes(8).hex()
@@ -182,10 +182,10 @@ class QuotaLease:
         """Book the amount of a write of unknown outcome: the usage may include it, now or later."""
         self._unknown.append((self._now_ms() + 2 * self._deadline_ms, amount))
 
-    # the ledger
+    # the slice table
 
     async def _get(self, need: Amount, *, is_renewal: bool = False) -> _Answer:
-        """Get a slice. Try again if another process changed the ledger.
+        """Get a slice. Try again if another process changed the table.
 
         Raises:
             UnavailableError: too few replicas answer, or too many processes compete.
@@ -203,8 +203,8 @@ class QuotaLease:
     async def _try_get(self, need: Amount, is_renewal: bool) -> _Answer:
         settled = self._spent
         aged = await self._aged()
-        ledger = await self._ledgers.read(self.scope)
-        others = await self._of_others(ledger)
+        table = await self._tables.read(self.scope)
+        others = await self._of_others(table)
         usage = await self._usages.find(self.scope)  # last, to include the writes of dropped slices
         if usage.limit != self._limit:
             self._limit = usage.limit
@@ -215,7 +215,7 @@ class QuotaLease:
         self._room = usage.limit - usage.used
         room = self._room - _sum(others) - kept
         granted = grant(room, missing, self._free - at_hand)
-        if is_renewal and granted is None and self._holder in ledger.slices:
+        if is_renewal and granted is None and self._holder in table.slices:
             granted = NOTHING
         if granted is None:
             return _Answer.NO_ROOM
@@ -223,7 +223,7 @@ class QuotaLease:
         self._taken += at_hand
         is_taken = False
         try:
-            is_taken = await self._write(ledger, others, kept + granted)
+            is_taken = await self._write(table, others, kept + granted)
         finally:
             if not is_taken:
                 self.return_unspent(at_hand)
@@ -234,14 +234,14 @@ class QuotaLease:
         self._forget(settled, aged)
         return _Answer.TAKEN
 
-    async def _of_others(self, ledger: Ledger) -> dict[str, Slice]:
+    async def _of_others(self, table: SliceTable) -> dict[str, Slice]:
         """Return the slices of other processes that still count.
 
         An expired slice counts until all replicas agree on the usage: its holder's last writes may
         be on a few of them only.
         """
         now_ms = self._now_ms()
-        others = {who: one for who, one in ledger.slices.items() if who != self._holder}
+        others = {who: one for who, one in table.slices.items() if who != self._holder}
         living = {who: one for who, one in others.items() if one.expires_ms > now_ms}
         if len(living) < len(others) and await self._usages.is_settled(self.scope):
             _EXPIRED.reached()
@@ -259,18 +259,18 @@ class QuotaLease:
             return NOTHING
         return aged
 
-    async def _write(self, ledger: Ledger, others: Mapping[str, Slice], mine: Amount) -> bool:
+    async def _write(self, table: SliceTable, others: Mapping[str, Slice], mine: Amount) -> bool:
         expires_ms = self._now_ms() + 2 * self._deadline_ms
         slices = dict(others)
         if mine != NOTHING:
             slices[self._holder] = Slice(mine, expires_ms)
-        if not await self._ledgers.write(self.scope, ledger.version, slices):
+        if not await self._tables.write(self.scope, table.version, slices):
             return False
         self._valid_until_ms = expires_ms if mine != NOTHING else 0
         return True
 
     def _forget(self, settled: Amount, aged: Amount) -> None:
-        """Remove the amounts that the ledger does not include any more."""
+        """Remove the amounts that the table does not include any more."""
         self._spent -= settled
         self._taken -= aged
         while aged != NOTHING:
@@ -285,15 +285,15 @@ class QuotaLease:
             UnavailableError: too few replicas answer, or too many processes compete.
         """
         async with self._lock:
-            self._free = NOTHING  # for good: even if this fails, the ledger may have dropped it
+            self._free = NOTHING  # for good: even if this fails, the table may have dropped it
             self._used_s = self._world.clock.monotonic_s()
             for attempt in range(_ATTEMPTS_MAX):
                 settled = self._spent
                 aged = await self._aged()
-                ledger = await self._ledgers.read(self.scope)
+                table = await self._tables.read(self.scope)
                 kept = self._all() - settled - aged
-                others = {who: one for who, one in ledger.slices.items() if who != self._holder}
-                if await self._write(ledger, others, kept):
+                others = {who: one for who, one in table.slices.items() if who != self._holder}
+                if await self._write(table, others, kept):
                     self._forget(settled, aged)
                     return
                 await self._step_back(attempt)

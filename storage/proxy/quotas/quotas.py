@@ -1,7 +1,7 @@
 """Hard quotas: what is stored never exceeds a limit, however many processes write at once.
 
 Three voters that each see room for one more write could together exceed a limit, so the usage alone
-cannot decide. Instead, a writer holds a slice of the quota. The slices are in a ledger that is
+cannot decide. Instead, a writer holds a slice of the quota. The slices are in a table that is
 changed by compare-and-swap. A slice is granted only if the limit has room for it beside the usage
 and all other slices (`lease`). A process takes more than a write needs, and spends it on later
 writes without asking again. After a moment it gives back what it did not spend.
@@ -48,7 +48,7 @@ from storage.proxy.agreement.request_scope import advance_request_time
 from storage.proxy.engine import Body
 from storage.proxy.payloads.hashing import Hashes
 from storage.proxy.quotas.lease import QuotaLease
-from storage.proxy.quotas.ledger import Ledgers
+from storage.proxy.quotas.slice_table import SliceTables
 from storage.proxy.quotas.usage import Usages
 from storage.proxy.registers.recorder import Judge
 
@@ -212,9 +212,9 @@ class Charge:
 class Quotas:
     """The quotas of a store, as one process holds them."""
 
-    def __init__(self, context: EngineContext, ledgers: Ledgers, usages: Usages) -> None:
+    def __init__(self, context: EngineContext, tables: SliceTables, usages: Usages) -> None:
         self._world = context.world
-        self._ledgers = ledgers
+        self._tables = tables
         self._usages = usages
         self._deadline_s = context.settings.request_deadline_s
         self._leases: dict[Scope, QuotaLease] = {}
@@ -298,7 +298,7 @@ class Quotas:
             return
         lease = self._leases.get(scope)
         if lease is None:
-            lease = QuotaLease(self._world, self._ledgers, self._usages, scope, self._deadline_s)
+            lease = QuotaLease(self._world, self._tables, self._usages, scope, self._deadline_s)
             self._leases[scope] = lease
             self._idle.unpark_all()
         found.append(_Limited(scope, limit, counts_objects, lease))

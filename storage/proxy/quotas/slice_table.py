@@ -1,7 +1,7 @@
-"""The ledger of a quota: which slices of it are leased to processes.
+"""The slice table of a quota: which slices of it are leased to processes.
 
-Each limited container or account has one ledger, an object in the system's account. It is changed
-only by compare-and-swap, and never removed. If a ledger were removed and created again, it could
+Each limited container or account has one table, an object in the system's account. It is changed
+only by compare-and-swap, and never removed. If a table were removed and created again, it could
 have the version of the old one, and a change would go unnoticed.
 """
 
@@ -19,7 +19,7 @@ from storage.model.errors import (
 )
 from storage.model.object import LINEAGE, ObjectRecord
 from storage.model.quotas import Amount, Scope
-from storage.model.reserved import QUOTA_LEDGERS, SYSTEM_ACCOUNT
+from storage.model.reserved import QUOTA_SLICE_TABLES, SYSTEM_ACCOUNT
 from storage.model.timestamp import Timestamp
 from storage.proxy.engine import Attributes, BytesBody, Engine
 from storage.proxy.system_containers import ensure_container
@@ -39,7 +39,7 @@ class Slice(NamedTuple):
     expires_ms: int
 
 
-class Ledger(NamedTuple):
+class SliceTable(NamedTuple):
     """The slices of a quota at some version.
 
     Attributes:
@@ -52,11 +52,11 @@ class Ledger(NamedTuple):
 
 
 class UnknownFormatError(UnavailableError):
-    """A newer Atoll wrote the ledger. The operator has to upgrade this one."""
+    """A newer Atoll wrote the table. The operator has to upgrade this one."""
 
 
-class Ledgers:
-    """The ledgers of all quotas.
+class SliceTables:
+    """The slice tables of all quotas.
 
     Args:
         engine: the store.
@@ -65,23 +65,23 @@ class Ledgers:
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
 
-    async def read(self, scope: Scope) -> Ledger:
-        """Return a ledger. If there is none yet, create an empty one.
+    async def read(self, scope: Scope) -> SliceTable:
+        """Return a table. If there is none yet, create an empty one.
 
         Raises:
             UnavailableError: too few replicas answer.
-            UnknownFormatError: the ledger has an unknown format.
+            UnknownFormatError: the table has an unknown format.
         """
         container = await self._container()
         record = await self._engine.object(container, scope.path)
         if record is None:
             record = await self._make(container, scope)
-        return Ledger(record.modified, parse_slices(record))
+        return SliceTable(record.modified, parse_slices(record))
 
     async def write(self, scope: Scope, version: Timestamp, slices: Mapping[str, Slice]) -> bool:
-        """Replace the slices of a ledger if it still has this version; return whether it did.
+        """Replace the slices of a table if it still has this version; return whether it did.
 
-        If the outcome is unknown, return False, although the ledger may have been replaced.
+        If the outcome is unknown, return False, although the table may have been replaced.
         """
 
         def change(record: ObjectRecord) -> Attributes:
@@ -96,7 +96,7 @@ class Ledgers:
         return True
 
     async def _container(self) -> ContainerRecord:
-        return await ensure_container(self._engine, SYSTEM_ACCOUNT, QUOTA_LEDGERS)
+        return await ensure_container(self._engine, SYSTEM_ACCOUNT, QUOTA_SLICE_TABLES)
 
     async def _make(self, container: ContainerRecord, scope: Scope) -> ObjectRecord:
         def judge(current: ObjectRecord | None) -> None:
@@ -110,7 +110,7 @@ class Ledgers:
         except PreconditionFailedError:
             record = await self._engine.object(container, scope.path)
             if record is None:
-                raise UnavailableError(f"the ledger of {scope.path!r} vanished") from None
+                raise UnavailableError(f"the slice table of {scope.path!r} vanished") from None
             return record
 
 
@@ -123,13 +123,13 @@ def format_slices(slices: Mapping[str, Slice]) -> dict[str, str]:
 
 
 def parse_slices(record: ObjectRecord) -> dict[str, Slice]:
-    """Return the slices in a ledger's record.
+    """Return the slices in a table's record.
 
     Raises:
         UnknownFormatError: the record has an unknown format.
     """
     if record.content_type != FORMAT:
-        raise UnknownFormatError(f"the ledger of {record.name!r} is {record.content_type!r}")
+        raise UnknownFormatError(f"the slice table of {record.name!r} is {record.content_type!r}")
     slices = {}
     for holder, value in record.system.items():
         if holder == LINEAGE:
