@@ -31,12 +31,12 @@ from benchmarks.store.listings import PAGE_ROWS
 from storage.container.server import recount
 from storage.device.folder import DeviceFolder
 from storage.device.transaction import Transaction
+from storage.model.checksum import pack
 from storage.model.container import read_container
 from storage.model.index import Index
 from storage.model.path import PathHasher
 from storage.model.row import TABLE, Counters, row_key
 from storage.model.row import Row as ListingRow
-from storage.model.seal import pack
 from storage.model.shards import Shard, is_retired, shard_map
 from storage.model.timestamp import HybridClock, process_id
 from storage.replica import reads

@@ -18,6 +18,7 @@ from atoll.errors import OperatorError
 from atoll.together import together
 from storage.duties.failures import EXPECTED
 from storage.duties.leader import is_leader
+from storage.model.checksum import DamagedError, unpack_body
 from storage.model.container import ContainerRecord
 from storage.model.errors import ObjectMissingError, PreconditionFailedError
 from storage.model.index import IndexFailedError, walk
@@ -29,7 +30,6 @@ from storage.model.object import (
     decode_object,
 )
 from storage.model.reserved import SYSTEM_ACCOUNT, TIERS, VOLUMES, holds_user_data
-from storage.model.seal import DamagedError, unpack_body
 from storage.node.decisions import read_payload
 from storage.node.running import Running
 from storage.proxy.engine import Attributes, BytesBody, if_unchanged

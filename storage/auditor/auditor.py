@@ -6,12 +6,13 @@
   If they do not, the index has lost a part of its tree, and the auditor fails the device.
 - The directory and the summary of each name must match its records.
 - The rows of each container, of its versions, and of each account must add up to their counters.
-- Entries in the tables of due work and of debts must have valid seals.
+- Entries in the tables of due work and of debts must have valid checksums.
 
-A record whose own seal is broken is only counted: reads refuse it, a peer can replace it, and the
-rest of the device is good. Entries with valid seals that do not fit together mean that a page of
-the index is wrong. The ledger stores, for each range, when it was last verified. An audit reads the
-oldest ranges first, so it continues where an earlier one ended, however long a pass takes.
+A record whose own checksum is wrong is only counted: reads refuse it, a peer can replace it, and
+the rest of the device is good. Entries with valid checksums that do not fit together mean that a
+page of the index is wrong. The ledger stores, for each range, when it was last verified. An audit
+reads the oldest ranges first, so it continues where an earlier one ended, however long a pass
+takes.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ import trio
 
 from atoll.world import DiskError, UnreadableError, World, wall_s
 from storage.auditor.collection_audit import audit_collections
-from storage.auditor.dates import KINDS, SEALED_TABLES, TABLES, oldest_first, read_dates
+from storage.auditor.dates import CHECKSUM_ONLY_TABLES, KINDS, TABLES, oldest_first, read_dates
 from storage.auditor.pack_audit import BATCH_BYTES, PackAudit, next_used_range, range_of_pack
 from storage.auditor.range_audit import next_used, read_range
 from storage.device import pack_index
@@ -39,6 +40,7 @@ from storage.device.references import Reference
 from storage.duties.duty import Duty
 from storage.duties.failures import isolate
 from storage.model.blocks import BLOCK_SIZE_BYTES
+from storage.model.checksum import DamagedError, has_valid_checksum
 from storage.model.collections import Collections
 from storage.model.fragments import TABLE as FRAGMENTS_TABLE
 from storage.model.fragments import Fragment
@@ -50,7 +52,6 @@ from storage.model.object import (
     ObjectRecord,
     Where,
 )
-from storage.model.seal import DamagedError, is_sealed
 from storage.model.versions import find_write
 from storage.replica.interface import Replica
 from storage.writer.client import COMMIT_DEADLINE_S, CommitUnknownError, DeviceUnavailableError
@@ -72,7 +73,7 @@ class AuditReport:
         records: object records read.
         payload_bytes: how many bytes were verified.
         payloads_damaged: payloads that were quarantined.
-        entries_damaged: index entries whose seal is broken.
+        entries_damaged: index entries whose checksum is wrong.
         collections: containers and accounts whose rows were counted.
         unproven: ranges and collections that changed too fast to be verified.
         failures: reasons why the device must be failed; empty if it is sound.
@@ -215,7 +216,7 @@ class Auditor:
     async def _verify_range(self, ring: bytes, number: int, report: AuditReport) -> bool:
         try:
             if ring == TABLES:
-                return await self._audit_seals(SEALED_TABLES[number], report)
+                return await self._audit_checksums(CHECKSUM_ONLY_TABLES[number], report)
             if ring == PACKS:
                 return await self._packs.audit_range(number)
             if ring in KINDS:
@@ -241,21 +242,23 @@ class Auditor:
         path = self._folder.payloads.path
         for prefix, record in sorted(found.records, key=lambda one: path(one[1].payload_id)):
             has_payload = record.location.where in (Where.INLINE, Where.FILE)
-            if has_payload and self._needs_reading(record.payload_id, record.location.seal, report):
+            if has_payload and self._needs_reading(
+                record.payload_id, record.location.checksum, report
+            ):
                 is_settled &= await self._audit_payload(prefix, record, report)
         for fragment in sorted(found.fragments, key=lambda one: path(one.file_name)):
-            if self._needs_reading(fragment.file_name, fragment.seal, report):
+            if self._needs_reading(fragment.file_name, fragment.checksum, report):
                 is_settled &= await self._audit_fragment(fragment, report)
         return is_settled and report.entries_damaged == damaged
 
-    def _needs_reading(self, name: bytes, seal: bytes, report: AuditReport) -> bool:
+    def _needs_reading(self, name: bytes, checksum: bytes, report: AuditReport) -> bool:
         """Tell whether a payload can be located, but the audit of packs does not cover it."""
         try:
             with self._index.snapshot() as snapshot:
                 place = find_place(snapshot, name)
                 return (
                     place is None
-                    or seal not in (b"", place.seal)
+                    or checksum not in (b"", place.checksum)
                     or self._pack_dates[range_of_pack(place.pack)] == UNSOUND
                     or not read_state(snapshot, place.pack).live_bytes
                 )
@@ -276,8 +279,8 @@ class Auditor:
             if record.location.where == Where.INLINE:
                 self._verify_inline(prefix, record, report)
             elif record.location.where == Where.FILE:
-                size_bytes, seal = record.stored_size_bytes, record.location.seal
-                damaged = await self._find_damage(record.payload_id, size_bytes, seal)
+                size_bytes, checksum = record.stored_size_bytes, record.location.checksum
+                damaged = await self._find_damage(record.payload_id, size_bytes, checksum)
             else:
                 return True
         except DamagedError:
@@ -313,7 +316,7 @@ class Auditor:
         """Verify the archive of a fragment; return whether it is undamaged, or was quarantined."""
         size_bytes = fragment.layout.archive_bytes
         try:
-            damaged = await self._find_damage(fragment.file_name, size_bytes, fragment.seal)
+            damaged = await self._find_damage(fragment.file_name, size_bytes, fragment.checksum)
         except DiskError:
             return False
         if damaged is None:
@@ -325,7 +328,7 @@ class Auditor:
         report.payloads_damaged += 1
         return await self._commit([MarkFragmentDamaged(*fragment[1:5], damaged)])
 
-    async def _find_damage(self, name: bytes, size_bytes: int, seal: bytes) -> int | None:
+    async def _find_damage(self, name: bytes, size_bytes: int, checksum: bytes) -> int | None:
         """Read a file; return the number of its first damaged block, or None if it is undamaged.
 
         Raises:
@@ -336,7 +339,7 @@ class Auditor:
 
         def read_until(end: int) -> None:
             nonlocal reader, at
-            reader = reader or self._folder.payloads.open(name, size_bytes, seal)
+            reader = reader or self._folder.payloads.open(name, size_bytes, checksum)
             while at < end:
                 reader.read_blocks(buffer, at // BLOCK_SIZE_BYTES)
                 at += PIECE_SIZE_BYTES
@@ -363,14 +366,14 @@ class Auditor:
         report.failures += found.faults
         return not (found.damaged or found.unproven or found.faults)
 
-    async def _audit_seals(self, table: str, report: AuditReport) -> bool:
-        """Count the broken seals of a table, page by page."""
+    async def _audit_checksums(self, table: str, report: AuditReport) -> bool:
+        """Count the wrong checksums of a table, page by page."""
         damaged = 0
         start: bytes | None = b""
         while start is not None:
             with self._index.snapshot() as snapshot:
                 page = list(islice(snapshot.scan(table, start), ENTRIES_A_SNAPSHOT))
-                damaged += sum(not is_sealed(*entry) for entry in page)
+                damaged += sum(not has_valid_checksum(*entry) for entry in page)
                 start = bytes(page[-1][0]) + b"\0" if len(page) == ENTRIES_A_SNAPSHOT else None
             await trio.lowlevel.checkpoint()
         report.entries_damaged += damaged

@@ -10,11 +10,11 @@ import trio
 from storage.device.comparison import leading_bytes, range_of
 from storage.duties.duty import Duty
 from storage.model.account import AccountRecord, account_digest, read_account
+from storage.model.checksum import DamagedError, DisorderError, has_valid_checksum, unpack
 from storage.model.collections import Collections
 from storage.model.container import ContainerRecord, container_digest, read_container
 from storage.model.index import Index, Snapshot
 from storage.model.row import Counters, decode_counters, rows_digest, scan_rows
-from storage.model.seal import DamagedError, DisorderError, is_sealed, unpack
 from storage.model.shards import has_current_rows
 from storage.model.sums import Sum, read_sum
 from storage.model.version_rows import versions_id
@@ -31,7 +31,7 @@ class CollectionFindings:
     Attributes:
         collections: how many had their rows counted.
         rows: how many rows were read.
-        damaged: entries whose seal is broken.
+        damaged: entries whose checksum is wrong.
         unproven: collections that changed too fast to be verified.
         faults: reasons why the index is unsound.
     """
@@ -87,10 +87,10 @@ def _keys(snapshot: Snapshot, table: str, number: int) -> Iterator[bytes | None]
     """
     start = leading_bytes(number)[:2]
     before = snapshot.seek_before(table, start)
-    if before is not None and (before[0] >= start or not is_sealed(*before)):
+    if before is not None and (before[0] >= start or not has_valid_checksum(*before)):
         yield None
     for key, value in snapshot.scan(table, start):
-        if key < start or not is_sealed(key, value):
+        if key < start or not has_valid_checksum(key, value):
             yield None
         elif range_of(key) != number:
             return
@@ -154,7 +154,7 @@ async def _check_rows(
     The counters are read with each page, because a write that is withdrawn restores them.
 
     Args:
-        stops_at_change: an earlier count has checked all seals, so a write makes this one useless.
+        stops_at_change: an earlier count verified all checksums, so a write makes this one useless.
     """
     counted, start, has_changed = Counters(), b"", False
     with index.snapshot() as snapshot:

@@ -9,17 +9,17 @@ from itertools import groupby
 from atoll.ticking import rest
 from atoll.world import Clock, wall_s
 from storage.device.ledger import PACKS, UNSOUND, read_proofs
+from storage.model.checksum import DamagedError, has_valid_checksum
 from storage.model.collections import Collections
 from storage.model.index import Index, IndexFailedError, Snapshot
 from storage.model.object import POLICY_SIZE_BYTES
-from storage.model.seal import DamagedError, is_sealed
 from storage.model.sums import RANGES
 from storage.model.sums import TABLE as SUMS
 from storage.node.local_devices import LocalDevice
 
-SEALED_TABLES = ("due", "outbox", "events", "fragment_debts", "ledger", "promises")
+CHECKSUM_ONLY_TABLES = ("due", "outbox", "events", "fragment_debts", "ledger", "promises")
 TABLES = b"tables"
-"""Stands for a ring whose ranges are `SEALED_TABLES`."""
+"""Stands for a ring whose ranges are `CHECKSUM_ONLY_TABLES`."""
 KINDS = {kind.ring: kind for kind in Collections}
 POLL_INTERVAL_S = 60.0
 OVERDUE_INTERVALS = 1.5
@@ -33,7 +33,7 @@ def read_dates(index: Index, now_s: float) -> Dates:
     proven: Dates = {}
     with index.snapshot() as snapshot:
         rings = dict.fromkeys((*_policies(snapshot), *KINDS, PACKS), RANGES)
-        for ring, count in (rings | {TABLES: len(SEALED_TABLES)}).items():
+        for ring, count in (rings | {TABLES: len(CHECKSUM_ONLY_TABLES)}).items():
             try:
                 proven[ring] = read_proofs(snapshot, ring, count)
             except DamagedError:
@@ -48,7 +48,7 @@ def _policies(snapshot: Snapshot) -> Iterator[bytes]:
     """Yield the policies that have sums, which remain even if all objects are lost."""
     start = b""
     while True:
-        keys = (key for key, value in snapshot.scan(SUMS, start) if is_sealed(key, value))
+        keys = (key for key, value in snapshot.scan(SUMS, start) if has_valid_checksum(key, value))
         key = next((key for key in keys if key >= start), None)
         if key is None:
             return

@@ -26,11 +26,11 @@ from storage.device.ledger import LISTING_AUDIT, TABLE
 from storage.duties.duty import Duty
 from storage.duties.failures import isolate
 from storage.duties.worker_pool import work_off
+from storage.model.checksum import DamagedError, unpack_body
 from storage.model.due import ROW_PATIENCE_S
 from storage.model.errors import UnavailableError
 from storage.model.index import Index, lookup
 from storage.model.mutation import Prove
-from storage.model.seal import DamagedError, unpack_body
 from storage.model.timestamp import at_milliseconds
 from storage.node.node import Node
 from storage.placement.epochs import Epochs

@@ -11,6 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from storage.model.checksum import DamagedError, has_valid_checksum, unpack
 from storage.model.container import TABLE as CONTAINERS
 from storage.model.container import ContainerRecord, read_container
 from storage.model.index import Snapshot
@@ -18,7 +19,6 @@ from storage.model.object import FORWARDED, NULL_VERSION, POLICY_SIZE_BYTES, PRE
 from storage.model.object import TABLE as OBJECTS
 from storage.model.path import NAME_HASH_SIZE_BYTES
 from storage.model.row import VERSION, Row, scan_rows
-from storage.model.seal import DamagedError, is_sealed, unpack
 from storage.model.shards import has_current_rows, root_name
 from storage.model.timestamp import Timestamp
 from storage.model.version_rows import read_version_row_name, versions_id
@@ -87,7 +87,11 @@ class ListingWalk:
 
     def _entries(self, table: str, start: bytes) -> Iterator[tuple[bytes, bytes]]:
         entries = self.snapshot.scan(table, start)
-        return ((key, value) for key, value in entries if key >= start and is_sealed(key, value))
+        return (
+            (key, value)
+            for key, value in entries
+            if key >= start and has_valid_checksum(key, value)
+        )
 
     def _is_responsible(self, voters: Sequence[int], name_hash: bytes) -> bool:
         """Divide the work among the voters; the replicator keeps their contents equal."""

@@ -17,8 +17,8 @@ from storage.device.pack_index import find_place, read_state, walk_entries, walk
 from storage.device.payload import PayloadFolder, describe_image, has_trailer, is_intact
 from storage.device.references import TABLES, Reference, find_reference, references
 from storage.duties.duty import Duty
+from storage.model.checksum import DamagedError
 from storage.model.index import Index, Snapshot
-from storage.model.seal import DamagedError
 from storage.model.sums import RANGES
 from storage.model.trash import read_entry
 
@@ -152,14 +152,14 @@ class PackAudit:
         damaged = []
         for name, place in span:
             image = data[place.offset - first.offset : place.end - first.offset]
-            if is_intact(image, place.seal):
+            if is_intact(image, place.checksum):
                 self.verified_bytes += place.size_bytes
             else:
                 damaged.append(((name, place), image))
         return damaged
 
     async def _report(self, name: bytes, place: PackLocation, image: memoryview) -> bool:
-        description = describe_image(image) if has_trailer(image, place.seal) else {}
+        description = describe_image(image) if has_trailer(image, place.checksum) else {}
         with self._index.snapshot() as snapshot:
             current = find_place(snapshot, name)
             reference = find_reference(snapshot, name, description)

@@ -75,7 +75,7 @@ class Presence:
 
     def _missing(self, named: list[Reference]) -> list[Reference]:
         payloads = self._payloads
-        outside_index = (one for one in named if one.seal or payloads.place(one.name))
+        outside_index = (one for one in named if one.checksum or payloads.place(one.name))
         return [one for one in outside_index if not payloads.has(one.name)]
 
     async def _report(self, reference: Reference) -> bool:

@@ -1,8 +1,8 @@
 """Reads one range of an index and checks that its entries fit together; does no other I/O.
 
-Entries whose own seal is broken are counted. While there is one, the range as a whole cannot be
-judged. Entries that have valid seals but are in the wrong place, or too few of them, are a fault of
-the index.
+Entries whose own checksum is wrong are counted. While there is one, the range as a whole cannot be
+judged. Entries that have valid checksums but are in the wrong place, or too few of them, are a
+fault of the index.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
 from storage.device.comparison import leading_bytes
+from storage.model.checksum import DamagedError, has_valid_checksum, unpack
 from storage.model.fragments import TABLE as FRAGMENTS
 from storage.model.fragments import Fragment, fragment_of
 from storage.model.index import Snapshot
@@ -28,7 +29,6 @@ from storage.model.object import (
     record_digest,
     write_digest,
 )
-from storage.model.seal import DamagedError, is_sealed, unpack
 from storage.model.sums import RANGES, Sum, range_bytes, read_sum, ring_key, sum_of_subranges
 from storage.model.sums import TABLE as SUMS
 from storage.model.versions import decode_entry, find_fault
@@ -43,7 +43,7 @@ class RangeFindings(NamedTuple):
     Attributes:
         records: the objects' records, each with the prefix of its name.
         fragments: those that are not known to be damaged.
-        damaged: entries whose seal is broken.
+        damaged: entries whose checksum is wrong.
         fault: why the index is unsound; empty if it is sound.
     """
 
@@ -76,13 +76,13 @@ def _range_behind(
 ) -> int:
     """Return the range of the next entry of a table; `number` if a damaged one may belong there."""
     before = snapshot.seek_before(table, prefix + start)
-    if before is not None and (before[0] >= prefix + start or not is_sealed(*before)):
+    if before is not None and (before[0] >= prefix + start or not has_valid_checksum(*before)):
         return number
     after = snapshot.seek(table, prefix + start)
     if after is None:
         return RANGES
     key = after[0]
-    if key < prefix + start or not is_sealed(*after):
+    if key < prefix + start or not has_valid_checksum(*after):
         return number
     if not key.startswith(prefix):
         return RANGES
@@ -168,10 +168,10 @@ def _entries_of_range(snapshot: Snapshot, policy: int, number: int) -> Iterator[
     """
     start = ring_key(policy) + leading_bytes(number)[:2]
     before = snapshot.seek_before(TABLE, start)
-    if before is not None and (before[0] >= start or not is_sealed(*before)):
+    if before is not None and (before[0] >= start or not has_valid_checksum(*before)):
         yield None
     for key, value in snapshot.scan(TABLE, start):
-        if key < start or not is_sealed(key, value):
+        if key < start or not has_valid_checksum(key, value):
             yield None
             continue
         if digest_key(key) != digest_key(start):
@@ -184,7 +184,7 @@ def _read_fragments(snapshot: Snapshot, start: bytes) -> tuple[list[Fragment], i
     fragments: list[Fragment] = []
     damaged = 0
     for key, value in snapshot.scan(FRAGMENTS, start):
-        if not is_sealed(key, value):
+        if not has_valid_checksum(key, value):
             damaged += 1
             continue
         if (key[:POLICY_SIZE_BYTES], range_bytes(key[POLICY_SIZE_BYTES:])) != (

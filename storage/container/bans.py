@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from storage.device.transaction import PROMISES
+from storage.model.checksum import has_valid_checksum, unpack
 from storage.model.index import Snapshot
 from storage.model.path import NAME_HASH_SIZE_BYTES
-from storage.model.seal import is_sealed, unpack
 from storage.model.timestamp import ZERO
 
 PROMISES_MAX: Final = 10_000
@@ -32,7 +32,7 @@ def read_bans(snapshot: Snapshot, start: bytes) -> BanPage:
     for seen, (key, value) in enumerate(snapshot.scan(PROMISES, start)):
         if seen == PROMISES_MAX:
             return BanPage(bans, bytes(key))
-        if len(key) == NAME_HASH_SIZE_BYTES and is_sealed(key, value):
+        if len(key) == NAME_HASH_SIZE_BYTES and has_valid_checksum(key, value):
             _, banned = unpack(PROMISES, key, value)
             if banned != ZERO:
                 bans[bytes(key)] = banned

@@ -12,11 +12,11 @@ from typing import NamedTuple
 
 from storage.container.server import owe_report, reclaim_row, recount
 from storage.device.transaction import Decision, Transaction
+from storage.model.checksum import DamagedError, pack, unpack
 from storage.model.container import read_container
 from storage.model.index import KEY_SIZE_BYTES_MAX, Snapshot, prove_absent
 from storage.model.mutation import ACCEPTED, Outcome, PutRows, Status
 from storage.model.row import SLICE_SIZE_BYTES, TABLE, Counters, Row
-from storage.model.seal import DamagedError, pack, unpack
 from storage.model.shards import is_retired
 from storage.model.sums import DIGEST_SIZE_BYTES
 from storage.model.timestamp import ZERO
@@ -30,7 +30,7 @@ class RowStretch(NamedTuple):
 
     Attributes:
         rows: how many rows there are.
-        entries: the rows, packed and sealed.
+        entries: the rows, packed and checksummed.
     """
 
     rows: int = 0

@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 import xxhash
 
 from storage.device.events import TABLE
+from storage.model.checksum import DamagedError, has_valid_checksum, pack, unpack, unpack_body
 from storage.model.container import read_container
 from storage.model.index import Batch, Snapshot, walk
 from storage.model.mutation import (
@@ -26,7 +27,6 @@ from storage.model.mutation import (
     RestoreObject,
 )
 from storage.model.object import FORWARDED
-from storage.model.seal import DamagedError, is_sealed, pack, unpack, unpack_body
 from storage.model.sites import Subject, is_followed
 
 ENTRIES_MAX = 2_000_000
@@ -130,7 +130,7 @@ def read_log(snapshot: Snapshot, after: bytes, limit: int) -> LogPage:
 
 def _read_header(snapshot: Snapshot) -> tuple[bytes, int, list[str], int]:
     value = snapshot.get(TABLE, _HEADER)
-    if value is None or not is_sealed(_HEADER, value):
+    if value is None or not has_valid_checksum(_HEADER, value):
         return b"", 0, [], 0
     token, length, accounts, size_bytes = unpack(TABLE, _HEADER, value)
     return token, length, accounts, size_bytes

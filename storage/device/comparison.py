@@ -14,6 +14,7 @@ from itertools import islice
 from typing import NamedTuple
 
 from storage.model.account import account_digest, read_account
+from storage.model.checksum import CHECKSUM_SIZE_BYTES, has_valid_checksum, unpack_body
 from storage.model.collections import Collections
 from storage.model.container import ContainerRecord, container_digest, read_container
 from storage.model.index import Snapshot, lookup, walk
@@ -27,7 +28,6 @@ from storage.model.object import (
     record_digest,
 )
 from storage.model.row import Counters, decode_counters
-from storage.model.seal import SEAL_SIZE_BYTES, is_sealed, unpack_body
 from storage.model.shards import has_current_rows
 from storage.model.sums import (
     DIGEST_SIZE_BYTES,
@@ -262,9 +262,9 @@ def _inline(snapshot: Snapshot, record: ObjectRecord) -> bytes | None:
     if record.location.where != Where.INLINE:
         return None
     value = snapshot.get("inline", record.payload_id)
-    if value is None or not is_sealed(record.payload_id, value):
+    if value is None or not has_valid_checksum(record.payload_id, value):
         return None  # the audit will find the damage
-    return bytes(memoryview(value)[SEAL_SIZE_BYTES:])
+    return bytes(memoryview(value)[CHECKSUM_SIZE_BYTES:])
 
 
 def collections_after(

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from storage.model.checksum import unpack_body
 from storage.model.index import Snapshot, walk
 from storage.model.object import FORWARDED, PREFIX_SIZE_BYTES, TABLE
-from storage.model.seal import unpack_body
 from storage.model.sums import ring_key
 from storage.model.versions import decode_entry
 

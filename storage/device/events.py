@@ -14,9 +14,9 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from storage.model.checksum import has_valid_checksum, pack, unpack, unpack_body
 from storage.model.event import Event
 from storage.model.index import Batch, Snapshot, lookup
-from storage.model.seal import is_sealed, pack, unpack, unpack_body
 
 TABLE = "events"
 _TAKEN = b"\0"
@@ -102,7 +102,7 @@ def _event_key(number: int) -> bytes:
 
 def _decode(key: bytes, value: bytes) -> OwedEvent:
     number = int.from_bytes(key[len(_EVENT) :])
-    if not is_sealed(key, value):
+    if not has_valid_checksum(key, value):
         return OwedEvent(number, 0, None)
     container_number, fields = unpack(TABLE, key, value)
     return OwedEvent(number, container_number, Event(*fields))

@@ -2,13 +2,13 @@
 
 Format, version 1, in blocks of 4 KiB; integers are little-endian:
 
-    blocks 0 and 1   the head, twice: magic "ATOLLJNL", version u32, then a sealed frame with
+    blocks 0 and 1   the head, twice: magic "ATOLLJNL", version u32, then a checksummed frame with
                      state u8, key (16 bytes) and the anchor
     from block 2     a record for each commit, each from the start of a block: the key, then a
-                     sealed frame with the commit's number u64 and the msgpack of its changes
+                     checksummed frame with the commit's number u64 and the msgpack of its changes
 
-A sealed frame is its length u32, the xxh3-64 of what precedes the frame and of its body, and the
-body. The key is drawn anew after each checkpoint. So neither older records nor the bytes of an
+A checksummed frame is its length u32, the xxh3-64 of what precedes the frame and of its body, and
+the body. The key is drawn anew after each checkpoint. So neither older records nor the bytes of an
 object can be taken for a record.
 """
 
@@ -24,8 +24,8 @@ import msgpack
 from blake3 import blake3
 
 from atoll.world import BlockFile, Disk, DiskError, File, Random
+from storage.model.checksum import CHECKSUM_SIZE_BYTES, add_checksum, has_valid_checksum
 from storage.model.index import IndexCorruptedError, IndexFailedError
-from storage.model.seal import SEAL_SIZE_BYTES, is_sealed, seal
 
 BLOCK_BYTES: Final = 4096
 HEAD_BYTES: Final = 2 * BLOCK_BYTES
@@ -196,18 +196,18 @@ def _write_head(file: BlockFile, head: Head) -> None:
 
 
 def _framed(label: bytes, body: bytes) -> list[bytes]:
-    """Return a label and a sealed frame, in pieces that fill whole blocks."""
-    sealed = seal(label, body)
-    front = label + _U32.pack(len(sealed))
-    return [front, sealed, bytes(-(len(front) + len(sealed)) % BLOCK_BYTES)]
+    """Return a label and a checksummed frame, in pieces that fill whole blocks."""
+    frame = add_checksum(label, body)
+    front = label + _U32.pack(len(frame))
+    return [front, frame, bytes(-(len(front) + len(frame)) % BLOCK_BYTES)]
 
 
 def _unframed(label: bytes, data: bytes, start: int) -> bytes | None:
     at = start + len(label) + _U32.size
     if at > len(data) or not data.startswith(label, start):
         return None
-    sealed = data[at : at + _U32.unpack_from(data, at - _U32.size)[0]]
-    return sealed[SEAL_SIZE_BYTES:] if is_sealed(label, sealed) else None
+    frame = data[at : at + _U32.unpack_from(data, at - _U32.size)[0]]
+    return frame[CHECKSUM_SIZE_BYTES:] if has_valid_checksum(label, frame) else None
 
 
 def _read(file: File, start: int, size_bytes: int) -> bytes:

@@ -24,6 +24,7 @@ import xxhash
 
 from storage.device.comparison import NAMES_MAX, in_range, leading_bytes, range_of
 from storage.device.pack_index import read_totals
+from storage.model.checksum import has_valid_checksum, unpack, unpack_body
 from storage.model.index import Snapshot, lookup, walk
 from storage.model.object import (
     DAMAGES,
@@ -31,7 +32,6 @@ from storage.model.object import (
     PREFIX_SIZE_BYTES,
 )
 from storage.model.object import TABLE as OBJECTS
-from storage.model.seal import is_sealed, unpack, unpack_body
 from storage.model.sums import (
     NO_SUM,
     RANGES,
@@ -100,12 +100,12 @@ class States(NamedTuple):
     """The states of all ranges of a ring.
 
     Attributes:
-        seal: hash of the states; equal states have equal seals.
+        digest: hash of the states; equal states have equal digests.
         states: the states of the ranges in which the device ever had anything; empty if the caller
             knows them.
     """
 
-    seal: bytes
+    digest: bytes
     states: list[RangeState]
 
 
@@ -145,7 +145,7 @@ def range_states(
     Args:
         snapshot: to read.
         ring: key of the ring.
-        known: seal of an earlier answer, whose states need not be returned again.
+        known: digest of an earlier answer, whose states need not be returned again.
         is_split: return the states of subranges.
 
     Raises:
@@ -170,8 +170,8 @@ def range_states(
         else:
             fields["proven_s"] = min([proven_s, *packs_s])
     states = [RangeState(number, **found[number]) for number in sorted(found)]
-    seal = xxhash.xxh3_128_digest(msgpack.packb(states))
-    return States(seal, [] if seal == known else states)
+    digest = xxhash.xxh3_128_digest(msgpack.packb(states))
+    return States(digest, [] if digest == known else states)
 
 
 def read_proofs(snapshot: Snapshot, ring: bytes, count: int = RANGES) -> list[int]:
@@ -203,7 +203,7 @@ def marks_of_range(snapshot: Snapshot, policy: int, number: int, start: bytes) -
     leading = ring_key(policy)
     marks: list[Mark] = []
     for key, value in snapshot.scan(OBJECTS, start or leading + leading_bytes(number)):
-        if not is_sealed(key, value):
+        if not has_valid_checksum(key, value):
             continue  # a damaged entry does not count as a copy
         if key[:POLICY_SIZE_BYTES] != ring_key(policy) or not in_range(
             key[POLICY_SIZE_BYTES:], number

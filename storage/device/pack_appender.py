@@ -13,8 +13,8 @@ from atoll.world import BlockFile, DiskError, UnreadableError
 from storage.device.pack_format import FIXED_HEADER_BYTES, Entry, PackLocation, encode_header, scan
 from storage.device.pack_index import PackUpdates, read_state, read_totals
 from storage.device.payload import PayloadFolder, is_intact
+from storage.model.checksum import DamagedError
 from storage.model.index import Snapshot
-from storage.model.seal import DamagedError
 
 PACK_BYTES_MIN: Final = 4 * 1024 * 1024
 PACKS_PER_DISK_MIN: Final = 256
@@ -82,7 +82,9 @@ class PackAppender:
             with suppress(UnreadableError):  # repair rebuilds what the disk has lost
                 for entry in scan(file, pack, start, resync=True):
                     place = entry.place
-                    if entry.note and is_intact(image := payloads.read_image(place), place.seal):
+                    if entry.note and is_intact(
+                        image := payloads.read_image(place), place.checksum
+                    ):
                         # After a failed sync, only the page cache has it, in pages that look clean.
                         _write(file, entry, image)
                         self.deferred.append(entry)
@@ -94,7 +96,7 @@ class PackAppender:
         name: bytes,
         image: Buffer,
         size_bytes: int,
-        seal: bytes,
+        checksum: bytes,
         note: bytes = b"",
         trailer: bytes = b"",
     ) -> Entry:
@@ -109,7 +111,7 @@ class PackAppender:
         file = self._file or self._create()
         header_bytes = FIXED_HEADER_BYTES + len(name) + len(note)
         offset, image_bytes = self._end + header_bytes, len(memoryview(image)) + len(trailer)
-        place = PackLocation(self.pack, offset, image_bytes, header_bytes, size_bytes, seal)
+        place = PackLocation(self.pack, offset, image_bytes, header_bytes, size_bytes, checksum)
         entry = Entry(name, note, place)
         self._end = self.sizes[self.pack] = place.end
         self._is_synced = False

@@ -5,7 +5,7 @@ a sequence of entries. Version 1 of an entry, with little-endian integers:
 
     checksum   xxh3-64 of the pack's ID, the entry's offset u64, and the rest of the header
     fields     magic "APK1", name length u8, note length u8, image length u32, payload size u32,
-               the image's seal (16 bytes)
+               the image's checksum (16 bytes)
     name       that of the payload file which the entry replaces
     note       for a deferred fragment, the msgpack of its index entry; otherwise empty
     image      the bytes of a payload file; see `storage.device.payload`
@@ -45,7 +45,7 @@ class PackLocation(NamedTuple):
     image_bytes: int
     header_bytes: int
     size_bytes: int
-    seal: bytes
+    checksum: bytes
 
     @property
     def end(self) -> int:
@@ -70,7 +70,7 @@ def encode_header(entry: Entry) -> bytes:
     """Return the bytes that precede an entry's image."""
     name, note, place = entry
     sizes = len(name), len(note), place.image_bytes, place.size_bytes
-    checked = _FIELDS.pack(_MAGIC, *sizes, place.seal) + name + note
+    checked = _FIELDS.pack(_MAGIC, *sizes, place.checksum) + name + note
     start = (place.offset - place.header_bytes).to_bytes(8, "little")
     return xxhash.xxh3_64_digest(place.pack + start + checked) + checked
 
@@ -98,10 +98,10 @@ def _decode_header(data: bytes, pack: bytes, start: int) -> Entry | None:
     if len(data) < FIXED_HEADER_BYTES:
         return None
     fields = _FIELDS.unpack_from(data, _CHECKSUM_BYTES)
-    _, name_bytes, note_bytes, image_bytes, size_bytes, seal = fields
+    _, name_bytes, note_bytes, image_bytes, size_bytes, checksum = fields
     name_end = FIXED_HEADER_BYTES + name_bytes
     end = name_end + note_bytes
-    place = PackLocation(pack, start + end, image_bytes, end, size_bytes, seal)
+    place = PackLocation(pack, start + end, image_bytes, end, size_bytes, checksum)
     entry = Entry(data[FIXED_HEADER_BYTES:name_end], data[name_end:end], place)
     return entry if encode_header(entry) == data[:end] else None
 

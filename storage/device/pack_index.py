@@ -19,7 +19,7 @@ from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 from storage.device.pack_format import PACK_ID_BYTES, PackLocation
-from storage.model import seal
+from storage.model import checksum
 from storage.model.index import Batch, Snapshot, walk
 from storage.model.tuples import tuple_of
 
@@ -70,28 +70,28 @@ def find_place(snapshot: Snapshot, name: bytes) -> PackLocation | None:
     """Return the place of a payload, if it is packed. Its absence is not proven."""
     key = NAMES + name
     value = snapshot.get(TABLE, key)
-    return None if value is None else tuple_of(PackLocation, seal.unpack(TABLE, key, value))
+    return None if value is None else tuple_of(PackLocation, checksum.unpack(TABLE, key, value))
 
 
 def read_state(snapshot: Snapshot, pack: bytes) -> PackState:
     """Return the state of a pack; zeros for an unknown one."""
     key = _STATES + pack
     value = snapshot.get(TABLE, key)
-    return PackState() if value is None else tuple_of(PackState, seal.unpack(TABLE, key, value))
+    return PackState() if value is None else tuple_of(PackState, checksum.unpack(TABLE, key, value))
 
 
 def read_totals(snapshot: Snapshot) -> Totals:
     """Return the totals; zeros if they are damaged, because no data depends on them."""
     value = snapshot.get(TABLE, _TOTALS)
-    if value is None or not seal.is_sealed(_TOTALS, value):
+    if value is None or not checksum.has_valid_checksum(_TOTALS, value):
         return Totals()
-    return tuple_of(Totals, seal.unpack(TABLE, _TOTALS, value))
+    return tuple_of(Totals, checksum.unpack(TABLE, _TOTALS, value))
 
 
 def walk_packs(snapshot: Snapshot, start: bytes = b"") -> Iterator[tuple[bytes, PackState]]:
     """Yield the packs from an ID on, oldest first."""
     for key, body in walk(snapshot, TABLE, _STATES + start, _STATES):
-        yield key[-PACK_ID_BYTES:], tuple_of(PackState, seal.unpack_body(body))
+        yield key[-PACK_ID_BYTES:], tuple_of(PackState, checksum.unpack_body(body))
 
 
 def walk_sparse_packs(snapshot: Snapshot, level_max: int) -> Iterator[bytes]:
@@ -107,10 +107,10 @@ def walk_entries(
 ) -> Iterator[tuple[bytes, PackLocation]]:
     """Yield the names and places of a pack's live entries from an offset on, in disk order."""
     for key, body in walk(snapshot, TABLE, _entry_key(pack, offset), _ENTRIES + pack):
-        name = seal.unpack_body(body)
+        name = checksum.unpack_body(body)
         place = find_place(snapshot, name)
         if place is None or _entry_key(place.pack, place.offset) != key:
-            raise seal.DamagedError(TABLE, key, "the place of a pack's entry is missing")
+            raise checksum.DamagedError(TABLE, key, "the place of a pack's entry is missing")
         yield name, place
 
 
@@ -171,7 +171,7 @@ class PackUpdates:
         self._forgotten.add(pack)
 
     def enqueue(self, name: bytes, details: bytes | dict[str, str]) -> None:
-        """Queue a payload file with its seal, or a payload in the index with its description."""
+        """Queue a payload file with its checksum, or an inline payload with its description."""
         self._put(QUEUE + name, details)
         self.has_queued = True
 
@@ -208,4 +208,4 @@ class PackUpdates:
         return self._states.get(pack) or read_state(self._batch, pack)
 
     def _put(self, key: bytes, fields: object) -> None:
-        self._batch.put(TABLE, key, seal.pack(key, fields))
+        self._batch.put(TABLE, key, checksum.pack(key, fields))

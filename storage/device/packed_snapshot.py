@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from atoll.world import UnreadableError
 from storage.device.pack_index import find_place
 from storage.device.payload import PayloadDamagedError, PayloadFolder
+from storage.model.checksum import DamagedError, add_checksum, verified_body
 from storage.model.index import Snapshot
-from storage.model.seal import DamagedError, seal, unseal
 
 
 class PackedSnapshot:
@@ -21,7 +21,7 @@ class PackedSnapshot:
         self.payloads = payloads
 
     def get(self, table: str, key: bytes) -> bytes | None:
-        """Return the value under a key; for a damaged payload in a pack, one without a seal."""
+        """Return the value under a key; for a damaged payload in a pack, one without a checksum."""
         value = self.index.get(table, key)
         if value is not None or table != "inline":
             return value
@@ -29,7 +29,7 @@ class PackedSnapshot:
             payload = _read_packed(self, key)
         except DamagedError:
             return b""
-        return None if payload is None else seal(key, payload)
+        return None if payload is None else add_checksum(key, payload)
 
     def seek(self, table: str, key: bytes) -> tuple[bytes, bytes] | None:
         """See `Snapshot`."""
@@ -58,7 +58,7 @@ def read_inline(snapshot: Snapshot, payload_id: bytes) -> bytes | None:
     packed = snapshot if isinstance(snapshot, PackedSnapshot) else None
     value = (snapshot if packed is None else packed.index).get("inline", payload_id)
     if value is not None:
-        return unseal("inline", payload_id, value)
+        return verified_body("inline", payload_id, value)
     return None if packed is None else _read_packed(packed, payload_id)
 
 

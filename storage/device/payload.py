@@ -33,8 +33,8 @@ from atoll.world import Disk, DiskError, File, FileTooLargeError, UnreadableErro
 from storage.device.pack_format import PACK_ID_BYTES, PACKED_BYTES_MAX, PackLocation
 from storage.device.pack_index import find_place
 from storage.model.blocks import BLOCK_SIZE_BYTES
+from storage.model.checksum import DamagedError
 from storage.model.index import Index, IndexFailedError
-from storage.model.seal import DamagedError
 
 FLUSH_SIZE_BYTES: Final = 1024 * 1024
 LOOK_BLOCKS: Final = 16
@@ -43,8 +43,8 @@ DESCRIPTION_SIZE_BYTES_MAX: Final = 64 * 1024
 _MAGIC: Final = b"ATOLLPL1"
 _VERSION: Final = 1
 _TAIL: Final = struct.Struct("<8sQII")
-_SEAL_SIZE_BYTES: Final = 16
-_TAIL_SIZE_BYTES: Final = _TAIL.size + _SEAL_SIZE_BYTES
+_CHECKSUM_SIZE_BYTES: Final = 16
+_TAIL_SIZE_BYTES: Final = _TAIL.size + _CHECKSUM_SIZE_BYTES
 _FOLDERS: Final = 256
 _block_digest: Final = xxhash.xxh3_64_digest
 
@@ -183,14 +183,14 @@ class PayloadFolder:
             return False
         return True
 
-    def has_intact_file(self, name: bytes, seal: bytes) -> bool:
+    def has_intact_file(self, name: bytes, checksum: bytes) -> bool:
         """Return whether a payload that fits into a pack has an intact file of its own."""
         try:
-            return is_intact(read_file(self.disk, self.path(name), 2 * PACKED_BYTES_MAX), seal)
+            return is_intact(read_file(self.disk, self.path(name), 2 * PACKED_BYTES_MAX), checksum)
         except (FileNotFoundError, FileTooLargeError, DiskError):
             return False
 
-    def open(self, write_id: bytes, size_bytes: int, seal: bytes) -> PayloadReader:
+    def open(self, write_id: bytes, size_bytes: int, checksum: bytes) -> PayloadReader:
         """Open a payload for verified reads.
 
         Raises:
@@ -199,13 +199,13 @@ class PayloadFolder:
             PayloadDamagedError: its block table or tail is damaged.
         """
         file, place = self._pin(write_id)
-        return _reader(file, self._path_at(write_id, place), size_bytes, seal, place)
+        return _reader(file, self._path_at(write_id, place), size_bytes, checksum, place)
 
-    def prefetch(self, name: bytes, size_bytes: int, seal: bytes) -> None:
+    def prefetch(self, name: bytes, size_bytes: int, checksum: bytes) -> None:
         """Bring what `open` reads into the page cache; of a pack, the whole image with one seek."""
         place = self.place(name)
         if place is None:
-            self.open(name, size_bytes, seal).close()
+            self.open(name, size_bytes, checksum).close()
         else:
             with suppress(FileNotFoundError, UnreadableError):  # the reader handles these
                 self.read_image(place)
@@ -222,7 +222,7 @@ class PayloadFolder:
         """Return a whole packed payload, verified. It raises what `open` does."""
         try:
             image = self.read_image(last_place)
-            if is_intact(image, last_place.seal):
+            if is_intact(image, last_place.checksum):
                 return bytes(image[: last_place.size_bytes])
         except FileNotFoundError:
             pass
@@ -231,27 +231,27 @@ class PayloadFolder:
             file.close()
             raise FileNotFoundError(name.hex())
         image = _read_image(file, place)
-        if not is_intact(image, place.seal):
+        if not is_intact(image, place.checksum):
             raise PayloadDamagedError(self.pack_path(place.pack), f"{name.hex()} is damaged")
         return bytes(image[: place.size_bytes])
 
-    def is_damaged(self, write_id: bytes, size_bytes: int, seal: bytes, block: int) -> bool:
+    def is_damaged(self, write_id: bytes, size_bytes: int, checksum: bytes, block: int) -> bool:
         """Tell whether a file is gone, or damaged in the `LOOK_BLOCKS` blocks from `block` on.
 
         If the disk fails without reporting lost data, the payload counts as undamaged.
         """
         blocks = range(block, block + LOOK_BLOCKS)
         try:
-            return not _is_whole(self.disk, self.path(write_id), size_bytes, seal, blocks)
+            return not _is_whole(self.disk, self.path(write_id), size_bytes, checksum, blocks)
         except (FileNotFoundError, UnreadableError):
             return True
         except DiskError:
             return False
 
-    def is_entry_damaged(self, place: PackLocation, seal: bytes) -> bool:
+    def is_entry_damaged(self, place: PackLocation, checksum: bytes) -> bool:
         """Like `is_damaged`, for a whole entry. Only the writer knows that it does not move."""
         try:
-            return not is_intact(self.read_image(place), seal)
+            return not is_intact(self.read_image(place), checksum)
         except (FileNotFoundError, UnreadableError):
             return True
         except DiskError:
@@ -328,7 +328,7 @@ class PayloadWriter:
         already. Any other file was left by an unfinished write or copy, and is replaced.
 
         Returns:
-            The seal for the record, and the payload's BLAKE3 if it is computed.
+            The checksum for the record, and the payload's BLAKE3 if it is computed.
         """
         if view := memoryview(last):
             self._file.write(view)
@@ -337,19 +337,19 @@ class PayloadWriter:
         if self._partial:
             self._table += _block_digest(self._partial)
         trailer = _trailer(bytes(self._table), self._size_bytes, description)
-        seal = trailer[-_SEAL_SIZE_BYTES:]
+        checksum = trailer[-_CHECKSUM_SIZE_BYTES:]
         self._file.write(trailer)
         self._file.sync()  # first, so that a file with a name is always whole
         try:
             self._file.link(self._path)
         except FileExistsError:
             blocks = range(len(self._table) // 8)
-            if not _is_whole(self._disk, self._path, self._size_bytes, seal, blocks):
+            if not _is_whole(self._disk, self._path, self._size_bytes, checksum, blocks):
                 self._disk.unlink(self._path)
                 self._file.link(self._path)
         self._file.sync()  # see `File.link`
         self._file.close()
-        return seal, b"" if self._digest is None else self._digest.digest()
+        return checksum, b"" if self._digest is None else self._digest.digest()
 
     def abandon(self) -> None:
         """Close the file; if it is not published, it vanishes."""
@@ -436,16 +436,16 @@ def _pack_path(folder: Path, pack: bytes) -> Path:
 
 
 def build_image(payload: Buffer, description: dict[str, str]) -> tuple[bytes, bytes]:
-    """Return the image of a payload that is in memory, and its seal."""
-    trailer, seal = build_trailer(payload, description)
-    return b"".join((payload, trailer)), seal
+    """Return the image of a payload that is in memory, and its checksum."""
+    trailer, checksum = build_trailer(payload, description)
+    return b"".join((payload, trailer)), checksum
 
 
 def build_trailer(payload: Buffer, description: dict[str, str]) -> tuple[bytes, bytes]:
-    """Return what follows a payload in its image, and the seal."""
+    """Return what follows a payload in its image, and the checksum."""
     view = memoryview(payload)
     trailer = _trailer(_block_table(view), len(view), description)
-    return trailer, trailer[-_SEAL_SIZE_BYTES:]
+    return trailer, trailer[-_CHECKSUM_SIZE_BYTES:]
 
 
 def payload_size(image: Buffer) -> int:
@@ -453,20 +453,20 @@ def payload_size(image: Buffer) -> int:
     return int(_TAIL.unpack_from(image, -_TAIL_SIZE_BYTES)[1])
 
 
-def is_intact(image: Buffer, seal: bytes) -> bool:
-    """Return whether an image has this seal, and matches all its checksums."""
+def is_intact(image: Buffer, checksum: bytes) -> bool:
+    """Return whether an image has this checksum, and all its blocks are intact."""
     view = memoryview(image)
-    if not has_trailer(view, seal):
+    if not has_trailer(view, checksum):
         return False
     size_bytes = payload_size(view)
     return bytes(view[size_bytes:]).startswith(_block_table(view[:size_bytes]))
 
 
-def has_trailer(image: memoryview, seal: bytes) -> bool:
-    """Return whether an image has this seal, and its block table and description are intact."""
-    if len(image) < _TAIL_SIZE_BYTES or bytes(image[-_SEAL_SIZE_BYTES:]) != seal:
+def has_trailer(image: memoryview, checksum: bytes) -> bool:
+    """Return whether an image has this checksum, and its block table and description are intact."""
+    if len(image) < _TAIL_SIZE_BYTES or bytes(image[-_CHECKSUM_SIZE_BYTES:]) != checksum:
         return False
-    return xxhash.xxh3_128_digest(image[payload_size(image) : -_SEAL_SIZE_BYTES]) == seal
+    return xxhash.xxh3_128_digest(image[payload_size(image) : -_CHECKSUM_SIZE_BYTES]) == checksum
 
 
 def describe_image(image: Buffer) -> dict[str, Any]:
@@ -497,23 +497,23 @@ def _read_image(file: File, place: PackLocation) -> memoryview:
 
 
 def _reader(
-    file: File, path: Path, size_bytes: int, seal: bytes, place: PackLocation | None
+    file: File, path: Path, size_bytes: int, checksum: bytes, place: PackLocation | None
 ) -> PayloadReader:
     """Return a reader that owns the file, or close it."""
     try:
         offset, total = (0, file.size()) if place is None else (place.offset, place.image_bytes)
-        trailer = _read_trailer(file, path, size_bytes, seal, offset, total)
+        trailer = _read_trailer(file, path, size_bytes, checksum, offset, total)
     except BaseException:
         file.close()
         raise
     return PayloadReader(file, path, size_bytes, trailer, offset)
 
 
-def _is_whole(disk: Disk, path: Path, size_bytes: int, seal: bytes, blocks: range) -> bool:
-    """Tell whether a file is the payload with this seal, and undamaged in the given blocks."""
+def _is_whole(disk: Disk, path: Path, size_bytes: int, checksum: bytes, blocks: range) -> bool:
+    """Tell whether a file is the payload with this checksum, and undamaged in the given blocks."""
     buffer = memoryview(bytearray(BLOCK_SIZE_BYTES))
     try:
-        with closing(_reader(disk.open(path), path, size_bytes, seal, None)) as reader:
+        with closing(_reader(disk.open(path), path, size_bytes, checksum, None)) as reader:
             for number in blocks:
                 if number * BLOCK_SIZE_BYTES < size_bytes:
                     reader.read_blocks(buffer, number)
@@ -523,7 +523,7 @@ def _is_whole(disk: Disk, path: Path, size_bytes: int, seal: bytes, blocks: rang
 
 
 def _read_trailer(
-    file: File, path: Path, size_bytes: int, seal: bytes, offset: int, total: int
+    file: File, path: Path, size_bytes: int, checksum: bytes, offset: int, total: int
 ) -> memoryview:
     rest = total - size_bytes
     table_size = -(-size_bytes // BLOCK_SIZE_BYTES) * 8
@@ -532,10 +532,10 @@ def _read_trailer(
     end = bytearray(rest)
     count = file.read_into(end, offset + size_bytes)
     view = memoryview(end)
-    checked = view[:-_SEAL_SIZE_BYTES]
-    if count != rest or view[-_SEAL_SIZE_BYTES:] != seal:
+    checked = view[:-_CHECKSUM_SIZE_BYTES]
+    if count != rest or view[-_CHECKSUM_SIZE_BYTES:] != checksum:
         raise PayloadDamagedError(path, "is another write's file")
-    if xxhash.xxh3_128_digest(checked) != seal:
+    if xxhash.xxh3_128_digest(checked) != checksum:
         raise PayloadDamagedError(path, "its block table is damaged")
     return view
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
+from storage.model.checksum import has_valid_checksum, unpack
 from storage.model.fragments import FILE_NAME_SIZE_BYTES, Fragment, fragment_of, read_fragment
 from storage.model.fragments import TABLE as FRAGMENTS
 from storage.model.index import Snapshot
 from storage.model.mutation import MarkDamaged, MarkFragmentDamaged
 from storage.model.object import POLICY_SIZE_BYTES, PREFIX_SIZE_BYTES, ObjectRecord, Where
 from storage.model.object import TABLE as OBJECTS
-from storage.model.seal import is_sealed, unpack
 from storage.model.versions import decode_entry, find_write
 
 TABLES = (OBJECTS, FRAGMENTS)
@@ -21,20 +21,20 @@ class Reference(NamedTuple):
     """A payload that the device should have.
 
     Attributes:
-        seal: that of its image; empty for an inline payload.
+        checksum: that of its image; empty for an inline payload.
         mark: reports it as damaged. The writer reads it again before it agrees.
     """
 
     name: bytes
     size_bytes: int
-    seal: bytes
+    checksum: bytes
     mark: MarkDamaged | MarkFragmentDamaged
 
 
 def references(table: str, entries: Iterable[tuple[bytes, bytes]]) -> Iterator[Reference]:
     """Yield what entries of one of `TABLES` refer to. Damaged entries are skipped."""
     for key, value in entries:
-        if not is_sealed(key, value):
+        if not has_valid_checksum(key, value):
             continue
         if table == FRAGMENTS:
             reference = _of_fragment(fragment_of(key, value))
@@ -73,11 +73,11 @@ def _of_record(key: bytes, record: ObjectRecord | None) -> Reference | None:
         return None
     policy, name_hash = key[:POLICY_SIZE_BYTES], key[POLICY_SIZE_BYTES:PREFIX_SIZE_BYTES]
     mark = MarkDamaged(int.from_bytes(policy), name_hash, record.write_id)
-    return Reference(record.payload_id, record.stored_size_bytes, record.location.seal, mark)
+    return Reference(record.payload_id, record.stored_size_bytes, record.location.checksum, mark)
 
 
 def _of_fragment(fragment: Fragment | None) -> Reference | None:
     if fragment is None or fragment.is_damaged:
         return None
     mark = MarkFragmentDamaged(*fragment[1:5])
-    return Reference(fragment.file_name, fragment.layout.archive_bytes, fragment.seal, mark)
+    return Reference(fragment.file_name, fragment.layout.archive_bytes, fragment.checksum, mark)

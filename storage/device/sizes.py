@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from storage.device.comparison import in_range, leading_bytes
+from storage.model.checksum import unpack_body
 from storage.model.index import Snapshot, walk
 from storage.model.object import POLICY_SIZE_BYTES, TABLE
-from storage.model.seal import unpack_body
 from storage.model.versions import decode_entry
 
 RANGES_MAX = 16

@@ -1,8 +1,8 @@
 """Keeps payloads in the index from taking a page for their last few bytes.
 
-LMDB stores a large value in whole pages behind a header. A payload of 4 KiB with its seal would
+LMDB stores a large value in whole pages behind a header. A payload of 4 KiB with its checksum would
 take two. So the bytes beyond the last full page, the *tail*, are an entry of their own, which
-follows in the same leaf. Nobody outside of `lmdb_index` sees tails. The seal covers the whole
+follows in the same leaf. Nobody outside of `lmdb_index` sees tails. The checksum covers the whole
 value, so a lost tail is noticed as damage.
 """
 

@@ -20,11 +20,18 @@ from storage.device.pack_format import PACKED_BYTES_MAX
 from storage.device.pack_index import PackUpdates, find_place
 from storage.device.payload import PayloadFolder, build_trailer
 from storage.device.trash import Trash
+from storage.model.checksum import (
+    DamagedError,
+    add_checksum,
+    has_valid_checksum,
+    pack,
+    unpack,
+    unpack_body,
+)
 from storage.model.due import DueKind, due_key
 from storage.model.index import Batch, Snapshot, lookup
 from storage.model.mutation import Outcome
 from storage.model.row import Counters, decode_counters, encode_counters
-from storage.model.seal import DamagedError, is_sealed, pack, seal, unpack, unpack_body
 from storage.model.sums import (
     FACT_SUBRANGES,
     Sum,
@@ -277,7 +284,7 @@ class Transaction:
 
     def put_payload(self, write_id: bytes, payload: bytes) -> None:
         """Store a small payload in the index."""
-        self.batch.put("inline", write_id, seal(write_id, payload))
+        self.batch.put("inline", write_id, add_checksum(write_id, payload))
 
     def belongs_in_pack(self, size_bytes: int) -> bool:
         """Return whether an inline payload is too large for the index."""
@@ -287,60 +294,67 @@ class Transaction:
         self, name: bytes, payload: bytes | memoryview, description: dict[str, str]
     ) -> None:
         """Append an inline payload to a pack."""
-        trailer, image_seal = build_trailer(payload, description)
-        self.put_image(name, payload, len(payload), image_seal, trailer)
+        trailer, image_checksum = build_trailer(payload, description)
+        self.put_image(name, payload, len(payload), image_checksum, trailer)
         self.batch.delete("inline", name)
 
     def put_image(
-        self, name: bytes, image: Buffer, size_bytes: int, image_seal: bytes, trailer: bytes = b""
+        self,
+        name: bytes,
+        image: Buffer,
+        size_bytes: int,
+        image_checksum: bytes,
+        trailer: bytes = b"",
     ) -> None:
         """Append a payload's image to a pack."""
-        entry = self._appender.append(name, image, size_bytes, image_seal, b"", trailer)
+        entry = self._appender.append(name, image, size_bytes, image_checksum, b"", trailer)
         self.packs.add(name, entry.place)
 
-    def pack_later(self, name: bytes, size_bytes: int, file_seal: bytes) -> None:
+    def pack_later(self, name: bytes, size_bytes: int, file_checksum: bytes) -> None:
         """Queue a file for conversion, if it is a copy or fragment of a small payload."""
         if self._appender.is_active and size_bytes <= PACKED_BYTES_MAX:
-            self.packs.enqueue(name, file_seal)
+            self.packs.enqueue(name, file_checksum)
 
-    def keep_file(self, name: bytes, size_bytes: int, file_seal: bytes) -> None:
+    def keep_file(self, name: bytes, size_bytes: int, file_checksum: bytes) -> None:
         """Keep a published file; see `pack_later`. It replaces a damaged entry in a pack."""
         place = find_place(self.batch, name)
         if place is not None:
             if not self.payloads.has_file(name):
                 return  # it was converted meanwhile
-            if self.payloads.is_entry_damaged(place, file_seal):
+            if self.payloads.is_entry_damaged(place, file_checksum):
                 self.packs.remove(name)
         self.rely_on(name)
-        self.pack_later(name, size_bytes, file_seal)
+        self.pack_later(name, size_bytes, file_checksum)
 
-    def has_payload(self, name: bytes, file_seal: bytes) -> bool:
+    def has_payload(self, name: bytes, file_checksum: bytes) -> bool:
         """Return whether a payload is in a pack or a file, in whatever state."""
         place = find_place(self.batch, name)
-        return (place is not None and place.seal == file_seal) or self.payloads.has_file(name)
+        return (place is not None and place.checksum == file_checksum) or self.payloads.has_file(
+            name
+        )
 
-    def is_damaged(self, name: bytes, size_bytes: int, file_seal: bytes, block: int) -> bool:
-        """Read a payload again; see `PayloadFolder.is_damaged`. An inline one has no seal."""
-        value = None if file_seal else self.batch.get("inline", name)
+    def is_damaged(self, name: bytes, size_bytes: int, file_checksum: bytes, block: int) -> bool:
+        """Read a payload again; see `PayloadFolder.is_damaged`. An inline one has no checksum."""
+        value = None if file_checksum else self.batch.get("inline", name)
         if value is not None:
-            return not is_sealed(name, value)
+            return not has_valid_checksum(name, value)
         place = find_place(self.batch, name)
         if place is None:
-            return self.payloads.is_damaged(name, size_bytes, file_seal, block)
-        return self.payloads.is_entry_damaged(place, file_seal or place.seal)
+            return self.payloads.is_damaged(name, size_bytes, file_checksum, block)
+        return self.payloads.is_entry_damaged(place, file_checksum or place.checksum)
 
-    def fall_back_to_file(self, name: bytes, size_bytes: int, file_seal: bytes) -> bool:
+    def fall_back_to_file(self, name: bytes, size_bytes: int, file_checksum: bytes) -> bool:
         """Replace a damaged entry with the intact file that conversion has not deleted yet.
 
         Returns:
             Whether there is such a file. Otherwise nothing changes.
         """
         place = find_place(self.batch, name)
-        if place is None or not self.payloads.has_intact_file(name, file_seal):
+        if place is None or not self.payloads.has_intact_file(name, file_checksum):
             return False
         self.packs.remove(name)
         self.rely_on(name)
-        self.pack_later(name, size_bytes, file_seal)
+        self.pack_later(name, size_bytes, file_checksum)
         self.retired[name] = partial(self.payloads.set_entry_aside, place)
         return True
 
@@ -383,6 +397,6 @@ def read_highest(snapshot: Snapshot) -> bytes:
     observes the timestamps that it reads.
     """
     value = snapshot.get("facts", FACT_HIGHEST)
-    if value is None or not is_sealed(FACT_HIGHEST, value):
+    if value is None or not has_valid_checksum(FACT_HIGHEST, value):
         return ZERO
     return bytes(unpack("facts", FACT_HIGHEST, value))

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from atoll.world import Clock, wall_s
+from storage.model.checksum import pack
 from storage.model.index import Batch
-from storage.model.seal import pack
 from storage.model.trash import (
     TABLE,
     TOTALS,

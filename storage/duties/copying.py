@@ -85,7 +85,7 @@ def ask_for(
     elif copy.payload is not None:
         location, payload = Location(Where.INLINE), copy.payload
     elif record.state == State.DATA:
-        location = file or Location(Where.DAMAGED, record.location.seal)
+        location = file or Location(Where.DAMAGED, record.location.checksum)
     return PutObject(
         policy, copy.name_hash, record._replace(location=location), payload,
         authority=authority,

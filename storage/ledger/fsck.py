@@ -25,6 +25,7 @@ from storage.ledger.copy_count import CopyCounts, RingCounts
 from storage.ledger.remote_devices import Elsewhere
 from storage.model.account import AccountRecord, read_account
 from storage.model.blocks import BLOCK_SIZE_BYTES
+from storage.model.checksum import DamagedError, has_valid_checksum, pack, unpack
 from storage.model.collections import Collections
 from storage.model.container import ContainerRecord, read_container
 from storage.model.fragments import TABLE as FRAGMENTS
@@ -44,7 +45,6 @@ from storage.model.object import (
 )
 from storage.model.path import PathHasher
 from storage.model.row import Row, scan_rows
-from storage.model.seal import DamagedError, is_sealed, pack, unpack
 from storage.model.shards import has_current_rows
 from storage.model.sums import position_of, ring_key, subrange_of
 from storage.model.tiers import tier_object_of
@@ -331,8 +331,8 @@ class Fsck:
         if where == Where.INLINE:
             damaged = self._find_inline_damage(device, record.payload_id)
         elif where == Where.FILE:
-            size_bytes, seal = record.stored_size_bytes, record.location.seal
-            damaged = self._find_damage(device, record.payload_id, size_bytes, seal)
+            size_bytes, checksum = record.stored_size_bytes, record.location.checksum
+            damaged = self._find_damage(device, record.payload_id, size_bytes, checksum)
         else:
             return where != Where.DAMAGED
         if damaged is not None:
@@ -346,26 +346,32 @@ class Fsck:
         place = None
         with self._reading(device), self._devices[device].index.snapshot() as snapshot:
             if (value := snapshot.get("inline", name)) is not None:
-                return None if is_sealed(name, value) else 0
+                return None if has_valid_checksum(name, value) else 0
             with suppress(DamagedError):
                 place = find_place(snapshot, name)
-        return 0 if place is None else self._find_damage(device, name, place.size_bytes, place.seal)
+        return (
+            0
+            if place is None
+            else self._find_damage(device, name, place.size_bytes, place.checksum)
+        )
 
     def _is_fragment_whole(self, device: int, fragment: Fragment) -> bool:
         if fragment.is_damaged or device not in self._devices:
             return device in self._others and not fragment.is_damaged
         size_bytes = fragment.layout.archive_bytes
-        damaged = self._find_damage(device, fragment.file_name, size_bytes, fragment.seal)
+        damaged = self._find_damage(device, fragment.file_name, size_bytes, fragment.checksum)
         if damaged is None:
             return True
         self._damages.append((device, MarkFragmentDamaged(*fragment[1:5], damaged)))
         return False
 
-    def _find_damage(self, device: int, name: bytes, size_bytes: int, seal: bytes) -> int | None:
+    def _find_damage(
+        self, device: int, name: bytes, size_bytes: int, checksum: bytes
+    ) -> int | None:
         """Return the number of a file's first damaged block, or None if the file is undamaged."""
         block = 0
         try:
-            reader = self._devices[device].payloads.open(name, size_bytes, seal)
+            reader = self._devices[device].payloads.open(name, size_bytes, checksum)
             try:
                 if self._reads_payloads:
                     for block in range(0, -(-size_bytes // BLOCK_SIZE_BYTES), PIECE_BLOCKS):
@@ -404,10 +410,10 @@ def _range(name_hash: bytes) -> int:
 
 
 def _entries(snapshot: Snapshot, table: str, start: bytes) -> Iterator[tuple[bytes, bytes]]:
-    """Yield the entries of a range that have valid seals; the others count as lost."""
+    """Yield the entries of a range that have valid checksums; the others count as lost."""
     prefix, number = start[:-2], _range(start[-2:])
     for key, value in snapshot.scan(table, start):
-        if not is_sealed(key, value):
+        if not has_valid_checksum(key, value):
             continue
         if not key.startswith(prefix) or _range(key[len(prefix) :]) != number:
             return

@@ -166,8 +166,8 @@ class Ledger:
 
         async def ask(device: int, replica: Replica) -> dict[int, RangeState]:
             known = self._known.get((device, ring.key))
-            told = await replica.read(read, ring.key, b"" if known is None else known.seal)
-            if known is None or told.seal != known.seal:
+            told = await replica.read(read, ring.key, b"" if known is None else known.digest)
+            if known is None or told.digest != known.digest:
                 known = self._known[device, ring.key] = told
             return {state.number: state for state in known.states}
 

@@ -7,9 +7,9 @@ from typing import Any, NamedTuple
 
 import xxhash
 
+from storage.model.checksum import DamagedError, pack, unpack_body
 from storage.model.index import Snapshot, lookup, walk
 from storage.model.metadata import Metadata, merge, thaw, visible
-from storage.model.seal import DamagedError, pack, unpack_body
 from storage.model.sums import range_bytes
 from storage.model.timestamp import Timestamp
 

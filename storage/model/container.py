@@ -8,9 +8,9 @@ from typing import Any, Final, NamedTuple
 
 import xxhash
 
+from storage.model.checksum import DamagedError, pack, unpack_body
 from storage.model.index import Snapshot, lookup
 from storage.model.metadata import Metadata, merge, thaw, visible
-from storage.model.seal import DamagedError, pack, unpack_body
 from storage.model.sums import range_bytes
 from storage.model.timestamp import TIMESTAMP_SIZE_BYTES, ZERO, Timestamp
 

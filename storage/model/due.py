@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from enum import IntEnum
 from typing import Any, Final, NamedTuple
 
+from storage.model.checksum import has_valid_checksum, unpack
 from storage.model.index import Snapshot
-from storage.model.seal import is_sealed, unpack
 from storage.model.timestamp import milliseconds
 
 TABLE: Final = "due"
@@ -71,7 +71,7 @@ def read_due(snapshot: Snapshot, now_s: int, limit: int, start: bytes = b"") -> 
     objects in any case.
     """
     for key, value in snapshot.scan(TABLE, start):
-        if not is_sealed(key, value):
+        if not has_valid_checksum(key, value):
             continue
         if limit <= 0 or int.from_bytes(key[:8]) > now_s:
             return

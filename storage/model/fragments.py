@@ -18,6 +18,7 @@ from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
 from storage.model.blocks import BLOCK_SIZE_BYTES
+from storage.model.checksum import DamagedError, pack, unpack, unpack_body
 from storage.model.index import Snapshot, lookup, walk
 from storage.model.object import (
     FRAGMENTS,
@@ -25,7 +26,6 @@ from storage.model.object import (
     PREFIX_SIZE_BYTES,
     ObjectRecord,
 )
-from storage.model.seal import DamagedError, pack, unpack, unpack_body
 from storage.model.timestamp import TIMESTAMP_SIZE_BYTES
 
 TABLE: Final = "fragments"
@@ -162,7 +162,7 @@ class Fragment(NamedTuple):
     parity_count: int
     piece_bytes: int
     size_bytes: int
-    seal: bytes = b""
+    checksum: bytes = b""
     identity: bytes = b""
     is_damaged: bool = False
 

@@ -5,7 +5,7 @@ implementations are LMDB (`lmdb_index`) and memory, with and without faults (`me
 
 Absence is proven, never assumed. LMDB has no page checksums, so a flipped bit in a key or in a
 branch page could make a record vanish without a trace. If a key is not found, `prove_absent` checks
-its two neighbours. A damaged key breaks its own seal. A damaged branch leads to a leaf whose keys
+its two neighbours. A damaged key fails its checksum. A damaged branch leads to a leaf whose keys
 do not enclose the key that was looked up. `walk` and `walk_back` check both ends of what they
 return in the same way.
 """
@@ -17,7 +17,7 @@ from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Protocol
 
-from storage.model.seal import DamagedError, DisorderError, is_sealed, unseal
+from storage.model.checksum import DamagedError, DisorderError, has_valid_checksum, verified_body
 
 KEY_SIZE_BYTES_MAX = 511
 
@@ -174,9 +174,9 @@ def check_neighbours(
 ) -> None:
     """Do `prove_absent` for a caller whose seek has just returned the next entry."""
     before = snapshot.seek_before(table, key)
-    if after is not None and (after[0] < key or not is_sealed(*after)):
+    if after is not None and (after[0] < key or not has_valid_checksum(*after)):
         raise DamagedError(table, key, "the next entry is damaged")
-    if before is not None and (before[0] >= key or not is_sealed(*before)):
+    if before is not None and (before[0] >= key or not has_valid_checksum(*before)):
         raise DamagedError(table, key, "the entry before is damaged")
 
 
@@ -190,13 +190,13 @@ def walk(
     """
     last = snapshot.seek_before(table, start) if start else None
     if last is not None:
-        if not is_sealed(*last):
+        if not has_valid_checksum(*last):
             raise DamagedError(table, start, "the entry before is damaged")
         if last[0] >= start:
             raise DisorderError(table, start, "the entry before comes after it")
     bound = start
     for key, value in snapshot.scan(table, start):
-        body = unseal(table, key, value)
+        body = verified_body(table, key, value)
         if key < bound:
             raise DisorderError(table, key, "keys are out of order")
         if not key.startswith(prefix):
@@ -215,13 +215,13 @@ def walk_back(
     """
     last = snapshot.seek(table, end)
     if last is not None:
-        if not is_sealed(*last):
+        if not has_valid_checksum(*last):
             raise DamagedError(table, end, "the entry after is damaged")
         if last[0] < end:
             raise DisorderError(table, end, "the entry after comes before it")
     bound = end
     for key, value in snapshot.scan_back(table, end):
-        body = unseal(table, key, value)
+        body = verified_body(table, key, value)
         if key >= bound:
             raise DisorderError(table, key, "keys are out of order")
         if not key.startswith(prefix):
@@ -240,4 +240,4 @@ def lookup(snapshot: Snapshot, table: str, key: bytes) -> bytes | None:
     if value is None:
         prove_absent(snapshot, table, key)
         return None
-    return unseal(table, key, value)
+    return verified_body(table, key, value)

@@ -1,7 +1,7 @@
 """The record of one version of an object and its stored form, version 2.
 
-A record is a sealed msgpack list in the table `objects`; `storage.model.versions` defines its key.
-Its last field says where this device keeps the payload. Only this field may differ between
+A record is a checksummed msgpack list in the table `objects`; `storage.model.versions` defines its
+key. Its last field says where this device keeps the payload. Only this field may differ between
 replicas.
 """
 
@@ -12,8 +12,8 @@ from typing import Any, Final, NamedTuple
 
 import xxhash
 
+from storage.model.checksum import DamagedError, pack
 from storage.model.lock import is_held, retained_until_s
-from storage.model.seal import DamagedError, pack
 from storage.model.sums import range_bytes
 from storage.model.timestamp import TIMESTAMP_SIZE_BYTES, Timestamp, milliseconds
 from storage.model.tuples import tuple_of
@@ -81,11 +81,11 @@ class Location(NamedTuple):
 
     Attributes:
         where: the kind of place.
-        seal: the seal of the payload's file; empty for other places.
+        checksum: the checksum of the payload's file; empty for other places.
     """
 
     where: int = Where.NOWHERE
-    seal: bytes = b""
+    checksum: bytes = b""
 
 
 class ObjectRecord(NamedTuple):

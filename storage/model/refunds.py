@@ -11,11 +11,11 @@ from typing import Any, Final, NamedTuple
 
 import xxhash
 
+from storage.model.checksum import has_valid_checksum, unpack
 from storage.model.due import TABLE
 from storage.model.index import Snapshot
 from storage.model.object import ObjectRecord
 from storage.model.reserved import bucket_of_parts
-from storage.model.seal import is_sealed, unpack
 from storage.model.tiers import tier_object_of
 
 _START: Final = b"\xffrefund\x01"
@@ -63,6 +63,6 @@ def read_refunds(snapshot: Snapshot, scope: bytes, after: bytes, limit: int) -> 
     for key, value in snapshot.scan(TABLE, max(start, after + b"\0")):
         if len(notes) == limit or not key.startswith(start):
             break
-        if is_sealed(key, value):
+        if has_valid_checksum(key, value):
             notes.append(Refund(key, *unpack(TABLE, key, value)))
     return notes

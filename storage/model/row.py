@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 import xxhash
 from blake3 import blake3
 
+from storage.model.checksum import pack, unpack, unpack_body
 from storage.model.index import (
     KEY_SIZE_BYTES_MAX,
     Batch,
@@ -24,7 +25,6 @@ from storage.model.index import (
 )
 from storage.model.link import FACTS, STATIC_LARGE
 from storage.model.path import RESERVED_PREFIX
-from storage.model.seal import pack, unpack, unpack_body
 from storage.model.timestamp import TIMESTAMP_SIZE_BYTES, Timestamp
 from storage.model.tuples import tuple_of
 

@@ -15,10 +15,10 @@ from functools import lru_cache
 from typing import Final, NamedTuple
 
 from storage.model.account import AccountRecord
+from storage.model.checksum import DamagedError
 from storage.model.container import RECORD_VERSION, SHARDED_VERSION, VERSIONING, ContainerRecord
 from storage.model.metadata import merge
 from storage.model.path import PathHasher, collection_id
-from storage.model.seal import DamagedError
 from storage.model.timestamp import ZERO, Timestamp
 
 SHARD_MAP: Final = "x-atoll-shards"

@@ -3,8 +3,9 @@
 A *sparse* scan returns all living rows and a sample of the deleted ones. The sample lets a walk see
 that it has passed its bound, and lets a page limit its work.
 
-The seals of skipped rows are not checked. To hide a living row, damage would have to give it both
-the size and the fields of a deleted one. The order of all keys is checked, which finds wrong pages.
+The checksums of skipped rows are not verified. To hide a living row, damage would have to give it
+both the size and the fields of a deleted one. The order of all keys is checked, which finds wrong
+pages.
 """
 
 from __future__ import annotations
@@ -13,9 +14,9 @@ from collections.abc import Iterator
 from itertools import chain, islice
 from typing import Final
 
+from storage.model.checksum import pack
 from storage.model.index import Snapshot
 from storage.model.row import Row
-from storage.model.seal import pack
 from storage.model.timestamp import ZERO
 
 SAMPLE_INTERVAL = 512
@@ -76,7 +77,7 @@ def _sparse(entries: Entries, backwards: bool) -> Entries:
 
 
 def _have_equal_fields(values: list[bytes]) -> bool:
-    """Return whether rows differ only in their seals and timestamps, without a loop over them."""
+    """Return whether rows differ only in checksums and timestamps, without a loop over them."""
     joined, size, count = b"".join(values), len(values[0]), len(values)
     return len(joined) == size * count and all(
         joined[at::size] == joined[at : at + 1] * count for at in range(_FIELDS_OFFSET, size)

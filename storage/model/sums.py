@@ -22,8 +22,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
+from storage.model.checksum import DamagedError, has_valid_checksum, pack, unpack, unpack_body
 from storage.model.index import Snapshot, lookup, walk
-from storage.model.seal import DamagedError, is_sealed, pack, unpack, unpack_body
 
 TABLE: Final = "digests"
 RANGE_BITS: Final = 12
@@ -86,7 +86,7 @@ def read_subrange_cursor(snapshot: Snapshot, ring: bytes) -> bytes:
     """Return the hash below which subranges are summed. If it is damaged, they are summed anew."""
     key = FACT_SUBRANGES + ring
     value = snapshot.get("facts", key)
-    if value is None or not is_sealed(key, value):
+    if value is None or not has_valid_checksum(key, value):
         return b""
     return bytes(unpack("facts", key, value))
 

@@ -17,11 +17,11 @@ from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import Final, NamedTuple
 
+from storage.model.checksum import has_valid_checksum, pack, unpack
 from storage.model.fragments import Fragment
 from storage.model.index import Snapshot
 from storage.model.mutation import DropFragments, TrashFragments, TrashObject, WithdrawObject
 from storage.model.object import POLICY_SIZE_BYTES, ObjectRecord, State, decode_object
-from storage.model.seal import is_sealed, pack, unpack
 
 TABLE: Final = "facts"
 ENTRY_VERSION: Final = 1
@@ -134,7 +134,7 @@ def stored_pairs(entry: TrashEntry) -> Iterator[tuple[bytes, bytes]]:
 def read_totals(snapshot: Snapshot) -> TrashTotals:
     """Return the totals; zeros if they are damaged."""
     value = snapshot.get(TABLE, TOTALS)
-    if value is None or not is_sealed(TOTALS, value):
+    if value is None or not has_valid_checksum(TOTALS, value):
         return TrashTotals()
     return TrashTotals(*unpack(TABLE, TOTALS, value))
 
@@ -143,7 +143,7 @@ def read_entry(snapshot: Snapshot, name: bytes) -> TrashEntry | None:
     """Return the entry of a payload, if it is in the trash."""
     key = ENTRIES + name
     value = snapshot.get(TABLE, key)
-    if value is None or not is_sealed(key, value):
+    if value is None or not has_valid_checksum(key, value):
         return None
     version, *fields = unpack(TABLE, key, value)
     if version != ENTRY_VERSION:
@@ -188,7 +188,7 @@ def _entries(snapshot: Snapshot, names: Iterable[bytes]) -> Iterator[TrashEntry]
 
 def _scan(snapshot: Snapshot, prefix: bytes, start: bytes) -> Iterator[tuple[bytes, bytes]]:
     for key, value in snapshot.scan(TABLE, start):
-        if is_sealed(key, value):
+        if has_valid_checksum(key, value):
             if not key.startswith(prefix):
                 return
             yield key, value

@@ -19,6 +19,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, Final, NamedTuple
 
+from storage.model.checksum import DamagedError, has_valid_checksum, pack, unpack, unpack_body
 from storage.model.index import Snapshot, check_neighbours, lookup, walk
 from storage.model.object import (
     NULL_VERSION,
@@ -29,7 +30,6 @@ from storage.model.object import (
     decode_object,
     record_digest,
 )
-from storage.model.seal import DamagedError, is_sealed, pack, unpack, unpack_body
 from storage.model.timestamp import ZERO, Timestamp, inverse
 from storage.model.trash import NAMES as TRASHED_NAMES
 from storage.model.trash import REPLACED
@@ -174,7 +174,7 @@ def is_alone(snapshot: Snapshot, prefix: bytes, record: ObjectRecord) -> bool:
     found = snapshot.seek(TABLE, start)
     if found is None:
         return True
-    if found[0] < start or not is_sealed(*found):
+    if found[0] < start or not has_valid_checksum(*found):
         raise DamagedError(TABLE, start, "the next entry is damaged")
     return found[0][:_AT] != prefix
 

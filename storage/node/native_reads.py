@@ -19,6 +19,7 @@ from atoll.ticking import rest
 from atoll.world.real import discount_read_ahead
 from native.connection import NativeTls
 from native.store import Reader, Ring, StalledRead, Status, Table
+from storage.model.checksum import unpack_body
 from storage.model.container import ContainerRecord
 from storage.model.errors import (
     ContainerMissingError,
@@ -29,7 +30,6 @@ from storage.model.errors import (
 from storage.model.mutation import MarkDamaged, MarkFragmentDamaged
 from storage.model.object import POLICY_SIZE_BYTES, decode_object
 from storage.model.path import NAME_HASH_SIZE_BYTES
-from storage.model.seal import unpack_body
 from storage.node.native_devices import NativeDevices
 from storage.node.node import Node
 from storage.node.read_channels import ReadChannels

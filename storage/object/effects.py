@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from storage.device.transaction import Transaction
+from storage.model.checksum import pack
 from storage.model.due import TABLE as DUE
 from storage.model.due import DueKind
 from storage.model.fragments import DEBTS_TABLE, REPLACED, FragmentDebt, encode_debt, map_of
@@ -22,7 +23,6 @@ from storage.model.object import (
     write_digest,
 )
 from storage.model.refunds import refund_of
-from storage.model.seal import pack
 from storage.model.tiers import tier_object_of
 from storage.model.trash import TrashEntry
 from storage.model.versions import (
@@ -109,7 +109,7 @@ def keep_payload(
     txn: Transaction, record: ObjectRecord, payload: bytes | memoryview, prefix: bytes = b""
 ) -> None:
     """Store the payload or image that came with a record, or make sure that its file is durable."""
-    name, (where, seal) = record.payload_id, record.location
+    name, (where, checksum) = record.payload_id, record.location
     if where == Where.INLINE:
         if txn.belongs_in_pack(len(payload)):
             txn.pack_inline(name, payload, describe_payload(prefix, record))
@@ -117,9 +117,9 @@ def keep_payload(
             txn.put_payload(name, bytes(payload))
     elif where == Where.FILE:
         if payload:
-            txn.put_image(name, payload, record.stored_size_bytes, seal)
+            txn.put_image(name, payload, record.stored_size_bytes, checksum)
         else:
-            txn.keep_file(name, record.stored_size_bytes, seal)
+            txn.keep_file(name, record.stored_size_bytes, checksum)
 
 
 def drop_payload(txn: Transaction, prefix: bytes, record: ObjectRecord) -> None:

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from atoll.branch import Branch
 from storage.device.transaction import Decision, Transaction
+from storage.model.checksum import unpack
 from storage.model.fragments import (
     DEBTS_TABLE,
     TABLE,
@@ -34,7 +35,6 @@ from storage.model.mutation import (
     TrashFragments,
 )
 from storage.model.object import fragment_digest, held_key, object_prefix, write_digest
-from storage.model.seal import unpack
 from storage.model.trash import TrashEntry, read_entry
 from storage.object.effects import remove_file
 
@@ -45,11 +45,11 @@ _GOOD = Branch("device: a fragment that was called damaged is good, and stayed")
 def put(txn: Transaction, ask: PutFragment) -> Decision:
     """Add the entry of a fragment whose archive file exists."""
     fragment = ask.fragment
-    if not txn.has_payload(fragment.file_name, fragment.seal):
+    if not txn.has_payload(fragment.file_name, fragment.checksum):
         return Decision(Outcome(Status.MISSING))
 
     def effect() -> None:
-        txn.keep_file(fragment.file_name, fragment.size_bytes, fragment.seal)
+        txn.keep_file(fragment.file_name, fragment.size_bytes, fragment.checksum)
         txn.trash.forget(txn.batch, fragment.file_name)
         add_entry(txn, fragment)
 
@@ -62,7 +62,7 @@ def put_packed(txn: Transaction, ask: PackFragment) -> Decision:
 
     def effect() -> None:
         size_bytes = fragment.layout.archive_bytes
-        txn.put_image(fragment.file_name, ask.image, size_bytes, fragment.seal, ask.trailer)
+        txn.put_image(fragment.file_name, ask.image, size_bytes, fragment.checksum, ask.trailer)
         add_entry(txn, fragment)
 
     return Decision(ACCEPTED, effect)
@@ -117,12 +117,12 @@ def mark_damaged(txn: Transaction, ask: MarkFragmentDamaged) -> Decision:
     if held is None or held.is_damaged:
         return Decision(Outcome(Status.MISSING))
     size_bytes = held.layout.archive_bytes
-    if not txn.is_damaged(held.file_name, size_bytes, held.seal, ask.block):
+    if not txn.is_damaged(held.file_name, size_bytes, held.checksum, ask.block):
         _GOOD.reached()
         return Decision(Outcome(Status.MISSING))
 
     def effect() -> None:
-        if txn.fall_back_to_file(held.file_name, size_bytes, held.seal):
+        if txn.fall_back_to_file(held.file_name, size_bytes, held.checksum):
             return
         txn.set_aside(held.file_name)
         _sum_up(txn, held, -1)

@@ -93,7 +93,9 @@ class _Place(NamedTuple):
 def put(txn: Transaction, ask: PutObject) -> Decision:
     """Store a record. One from a client must be newer than all others and meet its condition."""
     prefix = object_prefix(ask.policy, ask.name_hash)
-    if _names_file(ask) and not txn.has_payload(ask.record.payload_id, ask.record.location.seal):
+    if _names_file(ask) and not txn.has_payload(
+        ask.record.payload_id, ask.record.location.checksum
+    ):
         _FILE_GONE.reached()
         return Decision(Outcome(Status.MISSING))
     record = _adopt(txn, ask.record)
@@ -286,11 +288,11 @@ def _changed(record: ObjectRecord | None) -> bytes:
 def _adopt(txn: Transaction, record: ObjectRecord) -> ObjectRecord:
     """If a copied record has no payload, use the file that its writer may have published here."""
     location = record.location
-    is_sought = location.where == Where.DAMAGED and bool(location.seal)
-    if not is_sought or not txn.has_payload(record.payload_id, location.seal):
+    is_sought = location.where == Where.DAMAGED and bool(location.checksum)
+    if not is_sought or not txn.has_payload(record.payload_id, location.checksum):
         return record
     _ADOPTED.reached()
-    return record._replace(location=Location(Where.FILE, location.seal))
+    return record._replace(location=Location(Where.FILE, location.checksum))
 
 
 def _accept_again(
@@ -384,12 +386,14 @@ def mark_damaged(txn: Transaction, ask: MarkDamaged) -> Decision:
     held = find_write(txn.batch, prefix, ask.write_id)
     if held is None or held.location.where not in _PRESENT:
         return Decision(Outcome(Status.MISSING))
-    if not txn.is_damaged(held.payload_id, held.stored_size_bytes, held.location.seal, ask.block):
+    if not txn.is_damaged(
+        held.payload_id, held.stored_size_bytes, held.location.checksum, ask.block
+    ):
         _GOOD.reached()
         return Decision(Outcome(Status.MISSING))
 
     def effect() -> None:
-        if txn.fall_back_to_file(held.payload_id, held.stored_size_bytes, held.location.seal):
+        if txn.fall_back_to_file(held.payload_id, held.stored_size_bytes, held.location.checksum):
             return
         txn.set_aside(held.payload_id)
         rewrite(txn, prefix, held, held._replace(location=Location(Where.DAMAGED)))

@@ -1,7 +1,7 @@
 """Copies consecutive names, as stored in the index, to a device that has nothing of them.
 
 This serves devices that were emptied. Decoding, judging and encoding each record again would cost
-many times more than copying the sealed entries and checking their seals.
+many times more than copying the stored entries and verifying their checksums.
 
 A range is copied only while its sum is still the one that a majority had. Names with payload files
 are skipped, as are damaged and very large ones. The receiving device skips each name of which it
@@ -18,10 +18,16 @@ from typing import NamedTuple
 from atoll.branch import Branch
 from storage.device.comparison import in_range, leading_bytes
 from storage.device.transaction import Decision, Transaction
+from storage.model.checksum import (
+    CHECKSUM_SIZE_BYTES,
+    DamagedError,
+    has_valid_checksum,
+    pack,
+    unpack,
+)
 from storage.model.index import Snapshot, prove_absent
 from storage.model.mutation import ACCEPTED, PutStretch
 from storage.model.object import PREFIX_SIZE_BYTES, TABLE, ObjectRecord, Where
-from storage.model.seal import SEAL_SIZE_BYTES, DamagedError, is_sealed, pack, unpack
 from storage.model.sums import read_sum, ring_key
 from storage.model.timestamp import ZERO
 from storage.model.versions import decode_entry
@@ -32,8 +38,8 @@ NAME_SIZE_BYTES_MAX = 256 * 1024
 NAME_ENTRIES_MAX = 256
 ENTRIES_MAX = 1024
 """How many entries are read for one stretch, at most."""
-_SEALED_BY = b"stretch 1"
-"""Used instead of a key for the seal of a stretch; contains the version of the format."""
+_CHECKSUM_KEY = b"stretch 1"
+"""Used instead of a key for the checksum of a stretch; contains the version of the format."""
 _BEHIND = b"\xff"
 """Added to the prefix of a name, it makes a key that is greater than all keys of the name."""
 _END = _BEHIND * (PREFIX_SIZE_BYTES + 1)
@@ -54,7 +60,7 @@ class Stretch(NamedTuple):
 
     Attributes:
         names: how many there are.
-        entries: all that is stored of them, packed and sealed.
+        entries: all that is stored of them, packed and checksummed.
         next: where the next stretch begins; empty after the last one.
     """
 
@@ -68,8 +74,8 @@ class _Entry(NamedTuple):
 
     Attributes:
         key: in the table of objects.
-        value: sealed.
-        payload: the payload that belongs to it, sealed, if it is in the index.
+        value: with its checksum.
+        payload: the payload that belongs to it, with its checksum, if it is in the index.
     """
 
     key: bytes
@@ -105,17 +111,17 @@ def read_stretch(
             if not (prefix.startswith(ring) and in_range(prefix[len(ring) :], number)):
                 break
             if size_bytes >= STRETCH_SIZE_BYTES or seen >= ENTRIES_MAX:
-                return Stretch(names, pack(_SEALED_BY, found), prefix)
+                return Stretch(names, pack(_CHECKSUM_KEY, found), prefix)
             held = list(islice(stored, NAME_ENTRIES_MAX + 1))
             if len(held) > NAME_ENTRIES_MAX:
-                return Stretch(names, pack(_SEALED_BY, found), prefix + _BEHIND)
+                return Stretch(names, pack(_CHECKSUM_KEY, found), prefix + _BEHIND)
             seen += len(held)
             entries = _entries_of(snapshot, held, until)
             if entries:
                 names += 1
                 found += entries
                 size_bytes += _size_bytes(entries)
-    return Stretch(names, pack(_SEALED_BY, found), b"")
+    return Stretch(names, pack(_CHECKSUM_KEY, found), b"")
 
 
 def _prefix_of(stored: tuple[bytes, bytes]) -> bytes:
@@ -147,7 +153,7 @@ def _entries_of(
 def _payload(snapshot: Snapshot, record: ObjectRecord) -> bytes | None:
     """Return a payload as stored in the index, or None if it is damaged or missing."""
     value = snapshot.get("inline", record.payload_id)
-    return value if value is not None and is_sealed(record.payload_id, value) else None
+    return value if value is not None and has_valid_checksum(record.payload_id, value) else None
 
 
 def _size_bytes(entries: Sequence[_Entry]) -> int:
@@ -160,7 +166,7 @@ def put(txn: Transaction, ask: PutStretch) -> Decision:
     Raises:
         DamagedError: the stretch is damaged, or the device cannot prove that it has nothing.
     """
-    entries = [_Entry(*fields) for fields in unpack(TABLE, _SEALED_BY, ask.entries)]
+    entries = [_Entry(*fields) for fields in unpack(TABLE, _CHECKSUM_KEY, ask.entries)]
     taken = [(entry, _checked(entry)) for entry in _unknown(txn, ask, entries)]
 
     def effect() -> None:
@@ -169,7 +175,7 @@ def put(txn: Transaction, ask: PutStretch) -> Decision:
             if record is None:
                 continue
             if payload is not None:
-                keep_payload(txn, record, payload[SEAL_SIZE_BYTES:], key[:PREFIX_SIZE_BYTES])
+                keep_payload(txn, record, payload[CHECKSUM_SIZE_BYTES:], key[:PREFIX_SIZE_BYTES])
             take_in(txn, key[:PREFIX_SIZE_BYTES], record)
 
     return Decision(ACCEPTED, effect)
@@ -197,10 +203,10 @@ def _unknown(txn: Transaction, ask: PutStretch, entries: Sequence[_Entry]) -> It
 
 
 def _checked(entry: _Entry) -> ObjectRecord | None:
-    """Check all seals of an entry; return its record, or None if it is not a record.
+    """Verify all checksums of an entry; return its record, or None if it is not a record.
 
     Raises:
-        DamagedError: a seal is broken, or the payload is missing.
+        DamagedError: a checksum is wrong, or the payload is missing.
     """
     key, value, payload = entry
     record = decode_entry(key, unpack(TABLE, key, value))
@@ -209,6 +215,6 @@ def _checked(entry: _Entry) -> ObjectRecord | None:
     where = record.location.where
     if where not in _ALIKE or (payload is None) == (where == Where.INLINE):
         raise DamagedError(TABLE, key, "a stretch lacks a payload")
-    if payload is not None and not is_sealed(record.payload_id, payload):
-        raise DamagedError("inline", record.payload_id, "seal broken")
+    if payload is not None and not has_valid_checksum(record.payload_id, payload):
+        raise DamagedError("inline", record.payload_id, "checksum mismatch")
     return record

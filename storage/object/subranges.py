@@ -11,6 +11,7 @@ from functools import partial
 from itertools import islice, takewhile
 
 from storage.device.transaction import Decision, Transaction
+from storage.model.checksum import add_checksum, unpack
 from storage.model.fragments import TABLE as FRAGMENTS
 from storage.model.fragments import fragment_of
 from storage.model.index import Snapshot, walk
@@ -28,7 +29,6 @@ from storage.model.object import (
     write_digest,
 )
 from storage.model.object import TABLE as OBJECTS
-from storage.model.seal import seal, unpack
 from storage.model.sums import ALL_SUMMED, SUBRANGES, ring_key, subrange_key
 from storage.model.sums import TABLE as SUMS
 from storage.model.versions import decode_entry
@@ -67,7 +67,7 @@ def _step(txn: Transaction, ring: bytes) -> None:
         for key, body in walk(txn.batch, table, ring + start, ring):
             if key >= ring + stop:
                 break
-            for sum_key, digest, count in summands(table, key, seal(key, body)):
+            for sum_key, digest, count in summands(table, key, add_checksum(key, body)):
                 txn.sum_up(subrange_key(sum_key, key), digest, count)
     txn.set_subrange_cursor(ring, stop)
 

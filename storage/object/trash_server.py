@@ -7,6 +7,7 @@ from atoll.world import DiskError
 from storage.device.packed_snapshot import PackedSnapshot, read_inline
 from storage.device.references import find_reference
 from storage.device.transaction import Decision, Transaction
+from storage.model.checksum import DamagedError
 from storage.model.fragments import read_fragment
 from storage.model.mutation import (
     ACCEPTED,
@@ -19,7 +20,6 @@ from storage.model.mutation import (
     Status,
 )
 from storage.model.object import Where, object_prefix
-from storage.model.seal import DamagedError
 from storage.model.trash import TrashEntry, is_trashed_by, read_entry
 from storage.model.versions import find_version
 from storage.object import fragment_server, server

@@ -23,7 +23,7 @@ MAGIC = b"ATOLLCM"
 VERSION = 1
 VERSION_WITH_INLINE = 2
 _HEAD_SIZE_BYTES = len(MAGIC) + 1
-_SEAL_SIZE_BYTES = 16
+_CHECKSUM_SIZE_BYTES = 16
 _MD5_HEX_LENGTH = 32
 
 
@@ -146,7 +146,7 @@ class Manifest:
         more = (self.inline, self.note) if self.inline or self.note else ()
         head = MAGIC + bytes([VERSION_WITH_INLINE if more else VERSION])
         body: bytes = msgpack.packb((containers, common, rows, *more))
-        return head + _seal(head, body) + body
+        return head + _checksum(head, body) + body
 
     @classmethod
     def unpack(cls, data: bytes) -> Manifest:
@@ -155,11 +155,11 @@ class Manifest:
         Raises:
             ManifestDamagedError: it is no manifest, it is damaged, or its version is unknown.
         """
-        head, body_at = data[:_HEAD_SIZE_BYTES], _HEAD_SIZE_BYTES + _SEAL_SIZE_BYTES
+        head, body_at = data[:_HEAD_SIZE_BYTES], _HEAD_SIZE_BYTES + _CHECKSUM_SIZE_BYTES
         if head[: len(MAGIC)] != MAGIC or len(data) < body_at:
             raise ManifestDamagedError("there is no manifest")
         body = data[body_at:]
-        if data[_HEAD_SIZE_BYTES:body_at] != _seal(head, body):
+        if data[_HEAD_SIZE_BYTES:body_at] != _checksum(head, body):
             raise ManifestDamagedError("the manifest's checksum is another")
         if head[-1] not in (VERSION, VERSION_WITH_INLINE):
             raise ManifestDamagedError(f"manifest version {head[-1]} is unknown")
@@ -192,5 +192,5 @@ def _pack_etag(etag: str) -> bytes | str:
     return raw if raw.hex() == etag else etag
 
 
-def _seal(head: bytes, body: bytes) -> bytes:
+def _checksum(head: bytes, body: bytes) -> bytes:
     return xxhash.xxh3_128_digest(body, xxhash.xxh3_64_intdigest(head))

@@ -16,6 +16,7 @@ from typing import Final
 from atoll.world import World
 from storage.device.scan_gate import ScanGate
 from storage.duties.failures import isolate, isolate_object
+from storage.model.checksum import DamagedError
 from storage.model.container import TABLE, ContainerRecord, read_container
 from storage.model.index import Index, IndexFailedError
 from storage.model.listing import Query
@@ -25,7 +26,6 @@ from storage.model.reserved import (
     parts_of,
     uploads_of,
 )
-from storage.model.seal import DamagedError
 from storage.model.tiers import COMMIT_S_MAX, parse_tier_object
 from storage.model.timestamp import seconds
 from storage.placement.voters import Placement

@@ -8,6 +8,7 @@ from functools import partial
 
 from storage.duties.failures import isolate, isolate_object
 from storage.model.account import TABLE, AccountRecord, read_account
+from storage.model.checksum import DamagedError
 from storage.model.container import ContainerRecord
 from storage.model.errors import (
     ContainerMovingError,
@@ -18,7 +19,6 @@ from storage.model.index import Index, IndexFailedError
 from storage.model.listing import Entry, Query
 from storage.model.object import NULL_VERSION
 from storage.model.reserved import bucket_of_hidden
-from storage.model.seal import DamagedError
 from storage.model.version_rows import VersionQuery
 from storage.proxy.garbage import EmptyContainer, ListedObject, Proof
 from storage.proxy.store import Store

@@ -193,9 +193,9 @@ class Reconstructor:
     ) -> None:
         balanced, suspects = set[int](), list[int]()
         try:
-            seal, states = await balance.read_states(self._replicas[number])
+            digest, states = await balance.read_states(self._replicas[number])
         except ReplicaFailedError:  # if only a sum is damaged, the entries can still be compared
-            seal, states, suspects = b"", [], list(balance.ranges)
+            digest, states, suspects = b"", [], list(balance.ranges)
         for state in states:
             if (state.coded or state.held) and await balance.is_balanced(number, state):
                 balanced.add(state.number)
@@ -206,12 +206,12 @@ class Reconstructor:
         with suppress(ReplicaFailedError):
             await self._sweep_records(policy, balance, number, suspects, report)
             # A damaged fragment is in no sum, so ranges that look empty are searched as well.
-            if self._without_strays.get((policy.number, number)) != (seal, balanced):
+            if self._without_strays.get((policy.number, number)) != (digest, balanced):
                 seen = 0
                 for gap in balance.gaps(balanced):
                     seen += await self._sweep_fragments(policy, number, gap, leaving, report)
-                if seal and not seen:
-                    self._without_strays[policy.number, number] = seal, balanced
+                if digest and not seen:
+                    self._without_strays[policy.number, number] = digest, balanced
 
     def _listen(self) -> None:
         """Record which devices are silent, and since when."""

@@ -26,10 +26,10 @@ async def pack_fragment(
     may_defer: bool = False,
 ) -> None:
     """Append a fragment to a pack; see `publish_fragment` and `PackFragment`."""
-    trailer, seal = build_trailer(archive, _describe(fragment, description))
+    trailer, checksum = build_trailer(archive, _describe(fragment, description))
     is_data = is_new_data(description)
     ask = PackFragment(
-        fragment._replace(seal=seal), memoryview(archive), is_data, may_defer, trailer
+        fragment._replace(checksum=checksum), memoryview(archive), is_data, may_defer, trailer
     )
     await _commit(device, ask, deadline_s)
 
@@ -62,7 +62,7 @@ async def publish_fragment(
     On cancel: the file, or the file and its entry, may remain; the sweep removes them.
 
     Args:
-        fragment: its entry, still without a seal.
+        fragment: its entry, still without a checksum.
         description: the description of the object. The file omits what an amendment may change, so
             that a file that is written again is identical.
         deadline_s: for the index.
@@ -76,7 +76,7 @@ async def publish_fragment(
         CommitUnknownError: the device did not answer in time.
     """
     location, _ = await upload.publish(_describe(fragment, description), last)
-    await _commit(device, PutFragment(fragment._replace(seal=location.seal)), deadline_s)
+    await _commit(device, PutFragment(fragment._replace(checksum=location.checksum)), deadline_s)
 
 
 def _describe(fragment: Fragment, description: dict[str, str]) -> dict[str, str]:

@@ -22,6 +22,7 @@ from storage.device.payload import (
     PayloadFolder,
 )
 from storage.device.timing import DiskTimer
+from storage.model.checksum import DamagedError, unpack
 from storage.model.due import TABLE as DUE
 from storage.model.due import owed_row_key
 from storage.model.fragments import (
@@ -53,7 +54,6 @@ from storage.model.mutation import (
 from storage.model.object import (
     ObjectRecord,
 )
-from storage.model.seal import DamagedError, unpack
 from storage.replica.fragment_upload import upload_fragment
 from storage.replica.interface import ReplicaFailedError, UploadMode
 from storage.replica.local_files import LocalPayload, LocalUpload, open_payload
@@ -248,7 +248,9 @@ class LocalReplica:
 
     async def open_payload(self, record: ObjectRecord) -> LocalPayload:
         """Open a payload file."""
-        return await self._open(record.payload_id, record.stored_size_bytes, record.location.seal)
+        return await self._open(
+            record.payload_id, record.stored_size_bytes, record.location.checksum
+        )
 
     async def open_fragment(
         self, prefix: bytes, write_id: bytes, number: int, blocks: int = 0
@@ -262,16 +264,16 @@ class LocalReplica:
         if fragment is None or fragment.is_damaged:
             raise FileNotFoundError(name.hex())
         try:
-            return await self._open(name, fragment.layout.archive_bytes, fragment.seal)
+            return await self._open(name, fragment.layout.archive_bytes, fragment.checksum)
         except FileNotFoundError:
             pass  # which is no damage if it was deleted meanwhile
         if await self._look(read_fragment, (fragment.key,)) != fragment:
             raise FileNotFoundError(name.hex())
         raise PayloadDamagedError(self._payloads.path(name), "is gone")
 
-    async def _open(self, name: bytes, size_bytes: int, seal: bytes) -> LocalPayload:
+    async def _open(self, name: bytes, size_bytes: int, checksum: bytes) -> LocalPayload:
         try:
-            reader = await open_payload(self._payloads, self._openings, name, size_bytes, seal)
+            reader = await open_payload(self._payloads, self._openings, name, size_bytes, checksum)
         except (DiskError, trio.TooSlowError) as error:
             raise ReplicaFailedError(self._number, str(error) or HANGS) from error
         return LocalPayload(self._number, reader, self._world, self.read_timer)

@@ -23,15 +23,15 @@ T = TypeVar("T")
 
 
 async def open_payload(
-    payloads: PayloadFolder, openings: CachedReads, name: bytes, size_bytes: int, seal: bytes
+    payloads: PayloadFolder, openings: CachedReads, name: bytes, size_bytes: int, checksum: bytes
 ) -> PayloadReader:
     """Open a payload file; see `PayloadFolder.open`."""
     until = trio.current_time() + ROOM_S_MAX
     while True:
         try:
             if openings.is_cold:  # only warms the cache: a thread left behind must keep no file
-                await openings.apart(payloads.prefetch, name, size_bytes, seal)
-            return openings.here(payloads.open, name, size_bytes, seal)
+                await openings.apart(payloads.prefetch, name, size_bytes, checksum)
+            return openings.here(payloads.open, name, size_bytes, checksum)
         except ExhaustedError:
             if trio.current_time() >= until:
                 raise
@@ -151,8 +151,10 @@ class LocalUpload:
     ) -> tuple[Location, bytes]:
         """Make the payload durable under its final name."""
         is_data = is_new_data(description)
-        seal, identity = await self._do(lambda writer: writer.publish(description, last), is_data)
-        return Location(Where.FILE, seal), identity
+        checksum, identity = await self._do(
+            lambda writer: writer.publish(description, last), is_data
+        )
+        return Location(Where.FILE, checksum), identity
 
     async def _do(self, step: Callable[[PayloadWriter], T], is_data: bool) -> T:
         until = trio.current_time() + ROOM_S_MAX

@@ -40,6 +40,7 @@ from storage.device.ledger import (
 )
 from storage.device.packed_snapshot import read_inline
 from storage.model.account import AccountRecord, account_names, read_account
+from storage.model.checksum import DamagedError, unpack_body
 from storage.model.container import ContainerRecord, read_container
 from storage.model.due import Due, read_due
 from storage.model.event import Event
@@ -63,7 +64,6 @@ from storage.model.object import (
 from storage.model.paging import PageRequest, Run, count_ranges, read_page
 from storage.model.refunds import Refund, read_refunds
 from storage.model.row import Counters, Row, decode_counters, read_row, scan_rows, scan_rows_back
-from storage.model.seal import DamagedError, unpack_body
 from storage.model.shards import is_plain
 from storage.model.sites import Subject
 from storage.model.sparse_rows import SparseSnapshot
@@ -438,7 +438,7 @@ RANGE_STATES: Read[States, bytes, bytes] = Read(
 
 Args:
     ring: key of the ring.
-    known: seal of an earlier answer, whose states need not be sent again; empty for none.
+    known: digest of an earlier answer, whose states need not be sent again; empty for none.
 """
 
 SUBRANGE_STATES: Read[States, bytes, bytes] = Read(

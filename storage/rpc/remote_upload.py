@@ -107,11 +107,11 @@ class RemoteUpload:
                 await self._settle()
             reply = await self._pieces.popleft().wait()
             location, identity = reply.value
-            where, seal = location
+            where, checksum = location
         except RpcError as error:
             raise disk_error("publish", self._place, error) from error
         self._is_published = True
-        return Location(where, seal), identity
+        return Location(where, checksum), identity
 
     async def _settle(self) -> None:
         call = self._pieces.popleft()

@@ -1,7 +1,8 @@
 """Reads a damaged index and its journal without changing them.
 
 LMDB trusts its pages and may crash on a damaged one, so this module parses the file itself (LMDB
-0.9, 64 bits). It follows only the current tree: other pages hold outdated entries with valid seals.
+0.9, 64 bits). It follows only the current tree: other pages hold outdated entries with valid
+checksums.
 """
 
 from __future__ import annotations
@@ -18,8 +19,8 @@ from atoll.world import Disk, DiskError, File
 from storage.device import journal, tails
 from storage.device.journal import BLOCK_BYTES, HEAD_BYTES, Change, Head, State
 from storage.device.recovery import DATA_FILE, JOURNAL_FILE
+from storage.model.checksum import CHECKSUM_SIZE_BYTES, has_valid_checksum
 from storage.model.index import KEY_SIZE_BYTES_MAX, LATER_TABLES, TABLES, IndexCorruptedError
-from storage.model.seal import SEAL_SIZE_BYTES, is_sealed
 
 _META = struct.Struct("=88x48s8xQ")  # the tree of tables, the last commit
 _TREE = struct.Struct("=6xH24xQQ")  # depth, entries, root
@@ -35,7 +36,7 @@ Note = Callable[[str], None]
 def read_changes(disk: Disk, folder: Path, note: Note) -> Iterator[Change]:
     """Yield the changes that rebuild an index, and note all damage.
 
-    Small payloads are not verified here, because their seals also cover their tails.
+    Small payloads are not verified here, because their checksums also cover their tails.
 
     Raises:
         FileNotFoundError: there is no index.
@@ -87,7 +88,7 @@ def _read_tables(data: File, tree: bytes, note: Note) -> Iterator[Change]:
         depth, stored, root = _TREE.unpack(found)
         count = 0
         for key, value in _walk(data, root, depth, b"", _NO_BOUND, set()):
-            if table == tails.TABLE or is_sealed(key, value):
+            if table == tails.TABLE or has_valid_checksum(key, value):
                 count += 1
                 yield table, key, value
         if count != stored:
@@ -125,7 +126,7 @@ def _walk(
 def _read_journal(
     log: bytes, key: bytes, checkpoint: int, last: int, note: Note
 ) -> Iterator[Change]:
-    """Yield the changes of intact commits, and the sealed values of damaged ones, in order.
+    """Yield the changes of intact commits, and the checksummed values of damaged ones, in order.
 
     Args:
         last: the last commit that the index saw. A damaged record after it was torn by a crash.
@@ -135,24 +136,24 @@ def _read_journal(
         if not log.startswith(key, start):
             continue
         at = start + len(key) + 4
-        sealed = log[at : at + int.from_bytes(log[at - 4 : at], "little")]
-        number = int.from_bytes(sealed[SEAL_SIZE_BYTES:][:8], "little")
-        packed = sealed[SEAL_SIZE_BYTES + 8 :]
-        if not is_sealed(key, sealed):
+        frame = log[at : at + int.from_bytes(log[at - 4 : at], "little")]
+        number = int.from_bytes(frame[CHECKSUM_SIZE_BYTES:][:8], "little")
+        packed = frame[CHECKSUM_SIZE_BYTES + 8 :]
+        if not has_valid_checksum(key, frame):
             damaged.append(packed)
             continue
         if number != expected:
             note(f"journal: {number - expected} damaged commit(s) from number {expected}")
-            yield from _sealed_values(damaged)
+            yield from _intact_values(damaged)
         expected, damaged = number + 1, []
         yield from msgpack.unpackb(packed, use_list=False)
     if last >= expected:
         note(f"journal: {last - expected + 1} damaged commit(s) from number {expected}")
-        yield from _sealed_values(damaged)
+        yield from _intact_values(damaged)
 
 
-def _sealed_values(records: list[bytes]) -> Iterator[Change]:
-    """Yield the values that their own seals prove. Deletions have no seal, so they are skipped."""
+def _intact_values(records: list[bytes]) -> Iterator[Change]:
+    """Yield the values whose own checksums are valid. Deletions have none, so they are skipped."""
     for packed in records:
         try:
             changes = msgpack.unpackb(packed, use_list=False, unicode_errors="replace")
@@ -161,5 +162,5 @@ def _sealed_values(records: list[bytes]) -> Iterator[Change]:
         for change in changes if isinstance(changes, tuple) else ():
             match change:
                 case (str(table), bytes(key), bytes(value)) if table in TABLES:
-                    if is_sealed(key, value):
+                    if has_valid_checksum(key, value):
                         yield table, key, value

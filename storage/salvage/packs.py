@@ -28,15 +28,15 @@ from storage.device.pack_index import (
 )
 from storage.device.payload import PayloadFolder, is_intact
 from storage.device.references import all_references
+from storage.model.checksum import DamagedError, pack, unpack_body
 from storage.model.fragments import TABLE as FRAGMENTS
 from storage.model.fragments import Fragment, encode_fragment
 from storage.model.index import Index, Snapshot, walk
-from storage.model.seal import DamagedError, pack, unpack_body
 from storage.model.trash import walk_trash
 from storage.writer.pack_holes import PAGE_BYTES
 
 BATCH_ENTRIES = 10_000
-_CANDIDATES = b"salvage-candidate"  # ‖ length ‖ name ‖ seal -> name and place
+_CANDIDATES = b"salvage-candidate"  # ‖ length ‖ name ‖ checksum -> name and place
 _ORPHANS = b"salvage-orphan"  # ‖ pack ‖ name -> place
 
 
@@ -63,7 +63,7 @@ def find_candidates(view: Snapshot, payloads: PayloadFolder) -> Iterator[Change]
 
 
 def _candidate(name: bytes, place: PackLocation) -> Change:
-    key = _CANDIDATES + bytes([len(name)]) + name + place.seal
+    key = _CANDIDATES + bytes([len(name)]) + name + place.checksum
     return TABLE, key, pack(key, (name, place))
 
 
@@ -90,7 +90,7 @@ def _intact_entries(payloads: PayloadFolder, pack_id: bytes, start: int) -> Iter
 
 def _read(payloads: PayloadFolder, place: PackLocation) -> memoryview | None:
     with suppress(UnreadableError):
-        if is_intact(image := payloads.read_image(place), place.seal):
+        if is_intact(image := payloads.read_image(place), place.checksum):
             return image
     return None
 
@@ -108,13 +108,13 @@ def index_candidates(index: Index, payloads: PayloadFolder) -> None:
     with index.snapshot() as view:
         references = chain(
             ((entry.name, b"") for entry in walk_trash(view)),
-            ((reference.name, reference.seal) for reference in all_references(view)),
+            ((reference.name, reference.checksum) for reference in all_references(view)),
         )
         while page := list(islice(references, BATCH_ENTRIES)):
             with index.batch() as batch:
                 updates = PackUpdates(batch)
-                for name, seal in page:
-                    prefix = _CANDIDATES + bytes([len(name)]) + name + seal
+                for name, checksum in page:
+                    prefix = _CANDIDATES + bytes([len(name)]) + name + checksum
                     for _, body in islice(walk(view, TABLE, prefix, prefix), 1):
                         updates.add(name, PackLocation(*unpack_body(body)[1]))
                 updates.finish()

@@ -15,6 +15,7 @@ from storage.device.pack_index import find_place
 from storage.device.payload import PayloadFolder
 from storage.model import trash
 from storage.model.account import read_account
+from storage.model.checksum import has_valid_checksum, pack, unpack
 from storage.model.container import ContainerRecord, read_container
 from storage.model.due import DueKind, due_key
 from storage.model.index import Snapshot, walk
@@ -33,7 +34,6 @@ from storage.model.object import (
 from storage.model.path import PathHasher
 from storage.model.row import TABLE as ROWS
 from storage.model.row import Counters, encode_counters, row_key, scan_rows
-from storage.model.seal import is_sealed, pack, unpack
 from storage.model.shards import is_retired, root_name
 from storage.model.sums import TABLE as SUMS
 from storage.model.sums import encode_sum
@@ -53,9 +53,9 @@ from storage.writer.recount import count_sums, find_damages
 
 
 def drop_damaged_payloads(view: Snapshot, note: Note) -> Iterator[Change]:
-    """Delete the small payloads whose seal is broken."""
+    """Delete the small payloads whose checksum is wrong."""
     for key, value in view.scan(tails.TABLE, b""):
-        if not is_sealed(key, value):
+        if not has_valid_checksum(key, value):
             note(f"index: payload {key.hex()} is damaged")
             yield tails.TABLE, key, None
 

@@ -14,12 +14,12 @@ from storage.container.shards import PURGED_ROWS_MAX
 from storage.duties.duty import Duty
 from storage.duties.failures import isolate
 from storage.duties.leader import is_leader
+from storage.model.checksum import DamagedError
 from storage.model.container import TABLE, ContainerRecord, read_container
 from storage.model.index import IndexFailedError, Snapshot
 from storage.model.mutation import PurgeRows, Status
 from storage.model.reserved import SYSTEM_ACCOUNT
 from storage.model.row import Counters
-from storage.model.seal import DamagedError
 from storage.model.shards import belongs_to, is_plain, is_retired, is_shard, root_name
 from storage.model.version_rows import versions_id
 from storage.node.local_devices import LocalDevice

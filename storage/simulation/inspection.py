@@ -10,6 +10,7 @@ from storage.device.payload import is_intact
 from storage.device.references import all_references
 from storage.model.account import DIGEST_KEY as ACCOUNTS
 from storage.model.account import read_account
+from storage.model.checksum import unpack_body
 from storage.model.container import DIGEST_KEY as CONTAINERS
 from storage.model.container import read_container
 from storage.model.fragments import scan_fragments
@@ -23,7 +24,6 @@ from storage.model.object import (
 )
 from storage.model.path import COLLECTION_ID_SIZE_BYTES
 from storage.model.row import Counters, decode_counters, scan_rows
-from storage.model.seal import unpack_body
 from storage.model.sums import Sum, read_sum
 from storage.model.trash import walk_trash
 from storage.model.version_rows import versions_id
@@ -124,7 +124,7 @@ def inspect_packs(cluster: Cluster, device: int) -> None:
             file = machine.disk.durable.get(path) if path in machine.disk.files else None
             durable = memoryview(file.on_disk if file and entries else b"")
             for name, place in entries.items():
-                is_whole = may_rot or is_intact(durable[place.offset : place.end], place.seal)
+                is_whole = may_rot or is_intact(durable[place.offset : place.end], place.checksum)
                 expect(file and is_whole, f"{where}: {name.hex()} is not durable in {path}")
             packed.update(entries)
         totals, held_bytes = (
@@ -185,10 +185,10 @@ def _check_payloads(
 ) -> None:
     payloads = machine.folder(device).payloads
     inline, files, waiting = set(), set(), set()
-    for name, size_bytes, seal, _ in all_references(snapshot):
-        if seal:
-            payloads.open(name, size_bytes, seal).close()
-        if seal or payloads.place(name):
+    for name, size_bytes, checksum, _ in all_references(snapshot):
+        if checksum:
+            payloads.open(name, size_bytes, checksum).close()
+        if checksum or payloads.place(name):
             files.add(payloads.locate(name)[0])
         else:
             inline.add(name)

@@ -214,8 +214,8 @@ def _delete_first(real: Real, compaction: Any, entries: Any, txn: Any) -> None:
         compaction._appender.sync()
 
 
-def _convert_at_once(real: Real, txn: Any, name: bytes, seal: bytes) -> Any:
-    size_bytes = real(txn, name, seal)
+def _convert_at_once(real: Real, txn: Any, name: bytes, checksum: bytes) -> Any:
+    size_bytes = real(txn, name, checksum)
     txn.payloads.remove(name)
     return size_bytes
 

@@ -15,8 +15,8 @@ from storage.device.pack_format import PackLocation
 from storage.device.pack_index import read_state, walk_entries, walk_sparse_packs
 from storage.device.payload import PayloadDamagedError, PayloadFolder, is_intact
 from storage.device.transaction import Transaction
+from storage.model.checksum import DamagedError
 from storage.model.index import Index, Snapshot
-from storage.model.seal import DamagedError
 from storage.writer.pack_holes import punch_holes
 
 BUSY_LEVEL: Final = 16
@@ -192,9 +192,9 @@ class Compaction:
         entries: list[_Live] = []
         for name, place in places:
             image = span[place.offset - start : place.end - start]
-            if not is_intact(image, place.seal):
+            if not is_intact(image, place.checksum):
                 image = self._payloads.read_image(place)
-                if not is_intact(image, place.seal):  # it stays until the audit reports it
+                if not is_intact(image, place.checksum):  # it stays until the audit reports it
                     path = self._payloads.pack_path(pack)
                     raise PayloadDamagedError(path, f"{name.hex()} is damaged")
             entries.append(_Live(name, place, image))
@@ -210,7 +210,7 @@ class Compaction:
 
     def _move(self, entries: list[_Live], txn: Transaction) -> None:
         for name, place, image in entries:
-            txn.put_image(name, image, place.size_bytes, place.seal)
+            txn.put_image(name, image, place.size_bytes, place.checksum)
 
     def _delete(self, packs: list[bytes]) -> None:
         for pack in packs:

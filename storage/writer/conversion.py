@@ -16,12 +16,12 @@ from storage.device.pack_format import PACKED_BYTES_MAX
 from storage.device.pack_index import CURSOR, QUEUE, TABLE, find_place
 from storage.device.payload import is_intact, payload_size
 from storage.device.transaction import Transaction
+from storage.model.checksum import DamagedError, has_valid_checksum, pack, unpack, verified_body
 from storage.model.fragments import TABLE as FRAGMENTS
 from storage.model.fragments import fragment_of
 from storage.model.index import Snapshot
 from storage.model.object import PREFIX_SIZE_BYTES, Where, describe_payload
 from storage.model.object import TABLE as OBJECTS
-from storage.model.seal import DamagedError, is_sealed, pack, unpack, unseal
 from storage.model.versions import decode_entry
 from storage.writer.compaction import STEP_BYTES
 
@@ -45,7 +45,7 @@ def convert_some(txn: Transaction) -> None:
         _continue_pass(txn)
     for key, value in queued:
         name = key[len(QUEUE) :]
-        details = unpack(TABLE, key, value) if is_sealed(key, value) else None
+        details = unpack(TABLE, key, value) if has_valid_checksum(key, value) else None
         if isinstance(details, bytes):
             size_bytes += _convert_file(txn, name, details)
         else:
@@ -57,14 +57,14 @@ def convert_some(txn: Transaction) -> None:
 
 def _convert_inline(txn: Transaction, name: bytes, description: dict[str, str]) -> int:
     value = txn.batch.get("inline", name)
-    if value is None or not is_sealed(name, value):
+    if value is None or not has_valid_checksum(name, value):
         return 0
-    txn.pack_inline(name, unseal("inline", name, value), description)
+    txn.pack_inline(name, verified_body("inline", name, value), description)
     _FROM_INDEX.reached()
     return len(value)
 
 
-def _convert_file(txn: Transaction, name: bytes, seal: bytes) -> int:
+def _convert_file(txn: Transaction, name: bytes, checksum: bytes) -> int:
     """Pack a file, or delete it if an earlier transaction has packed it."""
     payloads = txn.payloads
     if find_place(txn.batch, name) is not None:
@@ -74,8 +74,8 @@ def _convert_file(txn: Transaction, name: bytes, seal: bytes) -> int:
         image = b""
         with suppress(FileNotFoundError, FileTooLargeError, UnreadableError):  # left to the audit
             image = read_file(payloads.disk, payloads.path(name), 2 * PACKED_BYTES_MAX)
-        if is_intact(image, seal):
-            txn.put_image(name, image, payload_size(image), seal)
+        if is_intact(image, checksum):
+            txn.put_image(name, image, payload_size(image), checksum)
             _FROM_FILE.reached()
             return len(image)
     txn.packs.dequeue(name)
@@ -103,7 +103,7 @@ def _visit_record(txn: Transaction, key: bytes, value: bytes) -> None:
         return
     where, size_bytes = record.location.where, record.stored_size_bytes
     if where == Where.FILE:
-        txn.pack_later(record.payload_id, size_bytes, record.location.seal)
+        txn.pack_later(record.payload_id, size_bytes, record.location.checksum)
     elif where == Where.INLINE and txn.belongs_in_pack(size_bytes):
         txn.packs.enqueue(record.payload_id, describe_payload(key[:PREFIX_SIZE_BYTES], record))
 
@@ -111,13 +111,13 @@ def _visit_record(txn: Transaction, key: bytes, value: bytes) -> None:
 def _visit_fragment(txn: Transaction, key: bytes, value: bytes) -> None:
     fragment = fragment_of(key, value)
     if not fragment.is_damaged and find_place(txn.batch, fragment.file_name) is None:
-        txn.pack_later(fragment.file_name, fragment.size_bytes, fragment.seal)
+        txn.pack_later(fragment.file_name, fragment.size_bytes, fragment.checksum)
 
 
 def _read_cursor(snapshot: Snapshot) -> tuple[str, bytes]:
     """Return the table and key at which the pass continues; no table once it has ended."""
     value = snapshot.get(TABLE, CURSOR)
-    if value is None or not is_sealed(CURSOR, value):
+    if value is None or not has_valid_checksum(CURSOR, value):
         return OBJECTS, b""
     table, key = unpack(TABLE, CURSOR, value)
     return table, key

@@ -14,9 +14,9 @@ from atoll.branch import Branch
 from atoll.world import DiskError, World, wall_ms
 from storage.device.pack_index import find_place
 from storage.device.payload import PayloadDamagedError, PayloadFolder, read_description
+from storage.model.checksum import DamagedError
 from storage.model.fragments import FILE_NAME_SIZE_BYTES, read_fragment
 from storage.model.index import Index
-from storage.model.seal import DamagedError
 from storage.model.timestamp import TIMESTAMP_SIZE_BYTES, milliseconds
 from storage.model.trash import read_entry
 from storage.model.versions import find_write

@@ -18,8 +18,8 @@ from atoll.world import DiskError
 from storage.device.lmdb_index import LmdbIndex
 from storage.device.pack_index import read_totals
 from storage.device.space import FREE_RATIO_MIN
+from storage.model.checksum import DamagedError
 from storage.model.index import Index, IndexFullError
-from storage.model.seal import DamagedError
 from storage.writer.compaction import BUSY_LEVEL, QUIET_LEVEL, URGENT_LEVEL
 from storage.writer.conversion import convert_some, is_converted
 from storage.writer.service import DiskService

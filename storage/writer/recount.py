@@ -12,6 +12,7 @@ from functools import cache, partial
 
 from storage.device.ledger import TABLE as LEDGER
 from storage.model.account import account_digest, account_range, read_account
+from storage.model.checksum import has_valid_checksum, pack, unpack
 from storage.model.container import container_digest, container_range, read_container
 from storage.model.index import Index, Snapshot
 from storage.model.object import (
@@ -23,7 +24,6 @@ from storage.model.object import (
 )
 from storage.model.object import TABLE as OBJECTS
 from storage.model.row import decode_counters, rows_digest
-from storage.model.seal import is_sealed, pack, unpack
 from storage.model.shards import has_current_rows
 from storage.model.sums import (
     DIGEST_SIZE_BYTES,
@@ -80,9 +80,9 @@ def upgrade_sums(index: Index) -> bool:
 
 
 def _whole(snapshot: Snapshot, table: str) -> Iterator[tuple[bytes, bytes]]:
-    """Walk the entries of a table whose seals are valid."""
+    """Walk the entries of a table whose checksums are valid."""
     for key, value in snapshot.scan(table, b""):
-        if is_sealed(key, value):
+        if has_valid_checksum(key, value):
             yield key, value
 
 
@@ -114,6 +114,6 @@ def _parts(snapshot: Snapshot) -> Iterator[tuple[bytes, int, int]]:
 
 def _rows(snapshot: Snapshot, owner_id: bytes) -> int:
     value = snapshot.get("counters", owner_id)
-    if value is None or not is_sealed(owner_id, value):
+    if value is None or not has_valid_checksum(owner_id, value):
         return 0
     return rows_digest(owner_id, decode_counters(unpack("counters", owner_id, value)))

@@ -16,6 +16,7 @@ import storage.object.subranges
 import storage.object.trash_server
 from storage.device.events import append_event, remove_events, withdraw_event
 from storage.device.transaction import Decision, Transaction
+from storage.model.checksum import pack
 from storage.model.due import DueKind
 from storage.model.mutation import (
     ACCEPTED,
@@ -59,7 +60,6 @@ from storage.model.mutation import (
     WithdrawObject,
     WithdrawRow,
 )
-from storage.model.seal import pack
 from storage.model.sums import ring_key
 
 

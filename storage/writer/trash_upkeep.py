@@ -13,8 +13,8 @@ from atoll.world import DiskError
 from storage.device.pack_index import find_place
 from storage.device.payload import PayloadDamagedError, PayloadFolder, read_description
 from storage.device.transaction import Transaction
+from storage.model.checksum import DamagedError
 from storage.model.index import IndexFullError
-from storage.model.seal import DamagedError
 from storage.model.trash import TrashEntry, read_entry
 from storage.writer.leftover_sweep import FILES_PER_ROUND
 from storage.writer.service import DiskService

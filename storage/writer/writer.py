@@ -22,6 +22,7 @@ from storage.device.transaction import Transaction
 from storage.device.trash import Trash
 from storage.model.account import read_account
 from storage.model.attachments import image_of
+from storage.model.checksum import DamagedError
 from storage.model.container import read_container
 from storage.model.fragments import Fragment
 from storage.model.index import (
@@ -50,7 +51,6 @@ from storage.model.mutation import (
 )
 from storage.model.object import State, is_moved
 from storage.model.reserved import SYSTEM_ACCOUNT, is_uploads
-from storage.model.seal import DamagedError
 from storage.model.shards import is_shard
 from storage.model.timestamp import DRIFT_MS_MAX
 from storage.model.trash import read_totals
@@ -346,7 +346,9 @@ class Writer:
             fragment, note = ask.fragment, msgpack.packb(ask.fragment)
             name, size_bytes = fragment.file_name, fragment.layout.archive_bytes
             entries.append(
-                self.appender.append(name, ask.image, size_bytes, fragment.seal, note, ask.trailer)
+                self.appender.append(
+                    name, ask.image, size_bytes, fragment.checksum, note, ask.trailer
+                )
             )
         self.appender.sync()
         self.appender.deferred += entries

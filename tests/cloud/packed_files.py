@@ -10,9 +10,9 @@ from pathlib import Path
 from atoll.world import real_world
 from storage.device.folder import DeviceFolder
 from storage.device.pack_index import walk_entries, walk_packs
+from storage.model.checksum import unpack_body
 from storage.model.index import walk
 from storage.model.object import TABLE, Where
-from storage.model.seal import unpack_body
 from storage.model.versions import decode_entry
 
 if __name__ == "__main__":

@@ -11,9 +11,9 @@ from storage.auditor.auditor import Auditor, AuditReport
 from storage.device.folder import DeviceFolder
 from storage.device.lmdb_index import LmdbIndex
 from storage.duties.duty import free_duty
+from storage.model.checksum import unpack
 from storage.model.mutation import ACCEPTED, Mutation, Outcome
 from storage.model.object import TABLE, ObjectRecord, Where
-from storage.model.seal import unpack
 from storage.model.versions import decode_entry
 from storage.writer.leftovers import Leftovers
 from tests.cloud.running_cloud import RunningCloud

@@ -20,7 +20,7 @@ SERVE, LOCAL, MIXED, REMOTE = range(4)
 VOTE, RECORD, OPEN, READ, CLOSE = range(5)
 NO_EVENT, TIMEOUT, ANSWER, DISCONNECT, RING_CHANGE, INDEX_REVOKED, TRIM, CANCEL = range(8)
 EVENTS_MAX = 14
-BLOCK, ID, SEAL, WHOLE_COPY = 65536, bytes(12), bytes(16), 255
+BLOCK, ID, CHECKSUM, WHOLE_COPY = 65536, bytes(12), bytes(16), 255
 FILE_BYTES, PACKED_BYTES = 5 * BLOCK + 7, 20000
 ABSENT = b"\xff\0\0"
 
@@ -40,14 +40,14 @@ def entry(body, part=1):
 def record(size_bytes, where, **changes):
     stored = ObjectRecord(
         2, "a", "c", "o", ID, ID, ID, ID, 0, size_bytes, "etag", "a/b", {"k": "v" * 40},
-        {PAYLOAD: ID.hex()}, bytes(32), location=Location(where, SEAL),
+        {PAYLOAD: ID.hex()}, bytes(32), location=Location(where, CHECKSUM),
     )  # fmt: skip
     return msgpack.packb(stored._replace(**changes))
 
 
 def place(size_bytes):
     return entry(
-        msgpack.packb(PackLocation(bytes(8), 0, len(image(size_bytes)), 0, size_bytes, SEAL))
+        msgpack.packb(PackLocation(bytes(8), 0, len(image(size_bytes)), 0, size_bytes, CHECKSUM))
     )
 
 
@@ -65,13 +65,15 @@ INLINE, FILE = record(5, Where.INLINE), record(FILE_BYTES, Where.FILE)
 CODED = record(2 * FILE_BYTES, Where.FRAGMENTS, system={FRAGMENTS: "2+2 524288 0,1,-,3"})
 STRIPED = record(2 * FILE_BYTES, Where.FRAGMENTS, system={FRAGMENTS: "2+2 131072 0,1,-,3"})
 MANIFEST = Manifest([Segment(n, "parts", f"o/{n}", ID, 5, "0" * 32) for n in (1, 2)]).pack()
-MANIFEST = MANIFEST[:8] + SEAL + MANIFEST[24:]
+MANIFEST = MANIFEST[:8] + CHECKSUM + MANIFEST[24:]
 MULTIPART = record(10, Where.INLINE, manifest_size_bytes=len(MANIFEST))
 FIND_INLINE = entry(INLINE) + entry(b"12345")
 FIND_FILE = entry(FILE) + ABSENT
-FIND_FRAGMENT = entry(msgpack.packb(Fragment(1, 0, SEAL, ID, 0, 2, 2, 8 * BLOCK, 1, SEAL))) + ABSENT
+FIND_FRAGMENT = (
+    entry(msgpack.packb(Fragment(1, 0, CHECKSUM, ID, 0, 2, 2, 8 * BLOCK, 1, CHECKSUM))) + ABSENT
+)
 VERSIONED = record(5, Where.INLINE, is_null=False)
-FIND_VERSION = entry(msgpack.packb((SEAL, ID)), 0) + entry(INLINE) + entry(msgpack.packb(ID))
+FIND_VERSION = entry(msgpack.packb((CHECKSUM, ID)), 0) + entry(INLINE) + entry(msgpack.packb(ID))
 PACKED = entry(record(PACKED_BYTES, Where.INLINE))
 FIND_PART = entry(INLINE) + FIND_INLINE
 FIND_MANIFEST = entry(MULTIPART) * 2 + entry(MANIFEST)

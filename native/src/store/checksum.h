@@ -19,7 +19,7 @@ static inline uint64_t blocks_of(uint64_t size)
     return size / BLOCK_BYTES + (size % BLOCK_BYTES != 0);
 }
 
-/* A value is sealed with the checksum of its key as the seed; see storage/model/seal.py. */
+/* A value's checksum has the checksum of its key as the seed; see storage/model/checksum.py. */
 static inline uint64_t seed_of(const void *key, size_t size)
 {
     return borrowed.xxh3_64(key, size, 0);

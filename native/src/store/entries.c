@@ -32,20 +32,20 @@ static struct key key_in(const struct object_key *object, char part)
     return key;
 }
 
-/* Replaces a sealed value by its body. */
-static int unseal(struct store_text key, struct store_text *value)
+/* Replaces a stored value by its body. */
+static int verify_value(struct store_text key, struct store_text *value)
 {
     if (value->size < SUM_BYTES)
         return STORE_DAMAGED;
-    const char *seal = value->data;
-    *value = (struct store_text){seal + SUM_BYTES, value->size - SUM_BYTES};
-    return has_sum(value->data, value->size, seed_of(key.data, key.size), seal) ? STORE_READY : STORE_DAMAGED;
+    const char *checksum = value->data;
+    *value = (struct store_text){checksum + SUM_BYTES, value->size - SUM_BYTES};
+    return has_sum(value->data, value->size, seed_of(key.data, key.size), checksum) ? STORE_READY : STORE_DAMAGED;
 }
 
 static int get(struct store_index *index, int table, const struct key *key, struct store_text *body)
 {
     int status = index_get(index, table, text_of(key), body);
-    return status ? status : unseal(text_of(key), body);
+    return status ? status : verify_value(text_of(key), body);
 }
 
 /* Finds the first entry of a name from a part on. `part` receives the one that it is in. */
@@ -59,7 +59,7 @@ static int seek(struct store_index *index, const struct object_key *object, int 
     if (key.size <= STORE_PREFIX_BYTES || memcmp(key.data, object->prefix, STORE_PREFIX_BYTES))
         return STORE_ABSENT;
     *part = key.data[STORE_PREFIX_BYTES];
-    return unseal(key, body);
+    return verify_value(key, body);
 }
 
 static int find_newest(struct store_index *index, const struct object_key *object, uint8_t *marks,
@@ -158,19 +158,19 @@ static int find_in_packs(struct store_index *index, const struct payload_key *ke
     place->image_bytes = unpack_unsigned(&input);
     unpack_unsigned(&input); /* the sizes of the header and the payload */
     unpack_unsigned(&input);
-    unpack_exactly(&input, place->seal, DIGEST_BYTES);
+    unpack_exactly(&input, place->checksum, DIGEST_BYTES);
     place->is_packed = 1;
     return unpack_is_complete(&input) && !((place->offset | place->image_bytes) >> 48) ? STORE_READY : STORE_UNSUPPORTED;
 }
 
-/* Finds the image with a seal, in a pack or else in a file. */
-static int find_image(struct store_index *index, const struct payload_key *key, struct store_text seal,
+/* Finds the image with a checksum, in a pack or else in a file. */
+static int find_image(struct store_index *index, const struct payload_key *key, struct store_text checksum,
                       struct place *place)
 {
-    if (seal.size != DIGEST_BYTES)
+    if (checksum.size != DIGEST_BYTES)
         return STORE_UNSUPPORTED;
     int status = find_in_packs(index, key, place);
-    memcpy(place->seal, seal.data, DIGEST_BYTES);
+    memcpy(place->checksum, checksum.data, DIGEST_BYTES);
     return status == STORE_ABSENT ? STORE_READY : status;
 }
 
@@ -184,7 +184,7 @@ static int find_fragment(struct store_index *index, const struct payload_key *ke
     int status = get(index, TABLE_FRAGMENTS, &name, &input.rest);
     if (status)
         return status;
-    /* See Fragment in storage/model/fragments.py. The fields before the seal repeat the key and the map. */
+    /* See Fragment in storage/model/fragments.py. The fields before the checksum repeat the key and the map. */
     unpack_require(&input, unpack_array(&input) == FRAGMENT_FIELDS);
     unpack_require(&input, unpack_unsigned(&input) == FRAGMENT_VERSION);
     unpack_unsigned(&input);
@@ -192,11 +192,11 @@ static int find_fragment(struct store_index *index, const struct payload_key *ke
     unpack_bytes(&input);
     for (int i = 0; i < 5; i++)
         unpack_unsigned(&input);
-    struct store_text seal = unpack_bytes(&input);
+    struct store_text checksum = unpack_bytes(&input);
     unpack_bytes(&input);
     if (unpack_boolean(&input))
         return STORE_ABSENT; /* it is in quarantine */
-    return unpack_is_complete(&input) ? find_image(index, key, seal, place) : STORE_UNSUPPORTED;
+    return unpack_is_complete(&input) ? find_image(index, key, checksum, place) : STORE_UNSUPPORTED;
 }
 
 static int copy_inline(struct store_index *index, const struct payload_key *key, uint64_t size,
@@ -231,7 +231,7 @@ static int find_copy(struct store_index *index, const struct payload_key *key, u
     if (memcmp(own.payload_id, key->id, STORE_ID_BYTES) || own.stored_bytes != size)
         return STORE_DIFFERENT;
     if (own.where == WHERE_FILE)
-        return find_image(index, key, own.seal, place);
+        return find_image(index, key, own.checksum, place);
     if (own.where != WHERE_INLINE)
         return STORE_ABSENT; /* it is in quarantine */
     status = copy_inline(index, key, size, buffer, capacity);

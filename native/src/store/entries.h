@@ -1,5 +1,5 @@
 /*
- * What a local device's index says about an object. Every value's seal is checked. Absence is not
+ * What a local device's index says about an object. Every value's checksum is verified. Absence is not
  * proven here: STORE_ABSENT leaves the request to Python, which checks the adjacent keys.
  */
 #ifndef ATOLL_STORE_ENTRIES_H
@@ -37,7 +37,7 @@ struct place {
     int is_packed;   /* otherwise it has a file of its own */
     uint8_t pack[PACK_ID_BYTES];
     uint64_t offset, image_bytes;
-    uint8_t seal[DIGEST_BYTES];
+    uint8_t checksum[DIGEST_BYTES];
 };
 
 void vote_digest(const struct object_key *key, const struct record *record, uint8_t *digest);

@@ -209,9 +209,9 @@ static int read_trailer(struct store_payload *payload)
     int status = read_image(payload, skipped, total - skipped, payload->buffer);
     if (status)
         return status;
-    const uint8_t *trailer = payload->buffer + (size - skipped), *seal = payload->place.seal;
-    size_t sealed = total - size - DIGEST_BYTES;
-    if (memcmp(trailer + sealed, seal, DIGEST_BYTES) || !has_digest(trailer, sealed, 0, seal))
+    const uint8_t *trailer = payload->buffer + (size - skipped), *checksum = payload->place.checksum;
+    size_t covered = total - size - DIGEST_BYTES;
+    if (memcmp(trailer + covered, checksum, DIGEST_BYTES) || !has_digest(trailer, covered, 0, checksum))
         return STORE_DAMAGED;
     if (skipped)
         return STORE_READY;

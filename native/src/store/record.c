@@ -78,7 +78,7 @@ int record_decode(struct store_text packed, struct record *record)
     record->shared_bytes = packed.size - input.rest.size;
     unpack_require(&input, unpack_array(&input) == 2);
     record->where = unpack_unsigned(&input);
-    record->seal = unpack_bytes(&input);
+    record->checksum = unpack_bytes(&input);
     if (!unpack_is_complete(&input) || (fields->size_bytes | fields->manifest_size_bytes) >= SIZE_BYTES_MAX)
         return STORE_UNSUPPORTED;
     if (state != STATE_DATA)

@@ -11,7 +11,7 @@ struct record {
     struct store_record fields;
     size_t shared_bytes; /* of `fields.packed`, before the location, in which replicas differ */
     uint64_t where;
-    struct store_text seal;      /* of the payload's file */
+    struct store_text checksum;  /* of the payload's file */
     struct store_text fragments; /* their map; empty if there are whole copies */
     uint8_t payload_id[STORE_ID_BYTES];
     uint64_t stored_bytes;

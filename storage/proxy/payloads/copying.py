@@ -57,8 +57,8 @@ class ImageBuilder:
     ) -> tuple[Location, bytes]:
         """Build the image; return its location and the payload's BLAKE3."""
         payload = b"".join([*self._pieces, last])
-        self.image, seal = build_image(payload, description)
-        return Location(Where.FILE, seal), blake3(payload).digest()
+        self.image, checksum = build_image(payload, description)
+        return Location(Where.FILE, checksum), blake3(payload).digest()
 
     def abandon(self) -> None:
         """Discard the data."""

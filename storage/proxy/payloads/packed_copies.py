@@ -43,8 +43,10 @@ class PackedCopies:
         """Return the image, which becomes durable with the record."""
         description = describe_payload(self._name.prefix, record)
         pieces, self._pieces = self._pieces, []
-        image, seal = build_image(pieces[0] if len(pieces) == 1 else b"".join(pieces), description)
-        locations = dict.fromkeys(self._name.voters, Location(Where.FILE, seal))
+        image, checksum = build_image(
+            pieces[0] if len(pieces) == 1 else b"".join(pieces), description
+        )
+        locations = dict.fromkeys(self._name.voters, Location(Where.FILE, checksum))
         return Published(self._digest.digest(), locations, {}, image)
 
     async def discard(self) -> None:

@@ -297,7 +297,7 @@ def _again(held: ObjectRecord, ballot: Timestamp) -> ObjectRecord:
     """Return the present record with a newer timestamp; replicas keep their present payload."""
     record = reissued(held, ballot)
     if held.location.where in (Where.INLINE, Where.FILE):
-        return record._replace(location=Location(Where.DAMAGED, held.location.seal))
+        return record._replace(location=Location(Where.DAMAGED, held.location.checksum))
     return record
 
 

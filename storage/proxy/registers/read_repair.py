@@ -306,8 +306,8 @@ class ReadRepair:
     ) -> PutObject:
         """Return the mutation that stores a record on another replica, with its payload if small.
 
-        The replicator copies large payloads later. The record includes the payload's seal, because
-        the writer may have published the payload on that replica before it died.
+        The replicator copies large payloads later. The record includes the payload's checksum,
+        because the writer may have published the payload on that replica before it died.
 
         Args:
             record: as `richest` returns it.
@@ -318,7 +318,7 @@ class ReadRepair:
         if held.where == Where.FRAGMENTS:
             location = held
         elif record.state == State.DATA:
-            location = Location(Where.DAMAGED, held.seal)
+            location = Location(Where.DAMAGED, held.checksum)
         if held.where == Where.INLINE:
             whole = await self._inline_payload(name, record, found)
             if whole is not None:  # otherwise the record goes without it

@@ -244,7 +244,7 @@ class Writes:
         ask = next(iter(asks.values()))
         if not isinstance(ask, PutObject) or ask.record.location.where not in _COPIED:
             return
-        record = ask.record._replace(location=Location(Where.DAMAGED, ask.record.location.seal))
+        record = ask.record._replace(location=Location(Where.DAMAGED, ask.record.location.checksum))
         hollow = PutObject(
             ask.policy, ask.name_hash, record, null_id=ask.null_id, authority=Authority.MAJORITY
         )

@@ -12,8 +12,8 @@ from storage.auditor.auditor import Auditor, AuditReport
 from storage.device.folder import DeviceFolder
 from storage.device.payload import PayloadFolder
 from storage.duties.duty import free_duty
+from storage.model.checksum import pack
 from storage.model.object import NULL_VERSION, object_prefix
-from storage.model.seal import pack
 from storage.model.version_rows import versions_id
 from storage.model.versions import SUMMARY, directory_key, encode_summary
 from storage.proxy.engine import Versioning

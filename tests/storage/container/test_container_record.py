@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 
 from storage.device.memory_index import MemoryIndex
 from storage.model.account import AccountRecord, encode_account, merge_accounts, read_account
+from storage.model.checksum import DamagedError, pack, unpack
 from storage.model.container import (
     ContainerRecord,
     encode_container,
@@ -20,7 +21,6 @@ from storage.model.container import (
 )
 from storage.model.metadata import merge, stamp, thaw, visible
 from storage.model.path import collection_id
-from storage.model.seal import DamagedError, pack, unpack
 from storage.model.timestamp import ZERO, Timestamp
 from tests.storage.storage_samples import ACCOUNT_HASH, CONTAINER_HASH, at
 

@@ -7,6 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from storage.device.memory_index import MemoryIndex
+from storage.model.checksum import DamagedError, unpack
 from storage.model.index import KEY_SIZE_BYTES_MAX
 from storage.model.row import (
     SLICE_SIZE_BYTES,
@@ -23,7 +24,6 @@ from storage.model.row import (
     scan_rows_back,
     write_row,
 )
-from storage.model.seal import DamagedError, unpack
 from storage.model.timestamp import Timestamp, at_milliseconds
 
 OWNER = bytes(range(12))

@@ -18,6 +18,7 @@ from atoll.invariant import invariant
 from atoll.world.simulated import MemoryDisk
 from storage.device.lmdb_index import LmdbIndex
 from storage.device.payload import PayloadFolder
+from storage.model.checksum import DamagedError, unpack_body
 from storage.model.index import IndexFailedError, Snapshot, lookup, walk
 from storage.model.listing import Entry, Query, Source, list_rows
 from storage.model.mutation import Mutation
@@ -36,7 +37,6 @@ from storage.model.row import (
     scan_rows,
     scan_rows_back,
 )
-from storage.model.seal import DamagedError, unpack_body
 from storage.model.sums import read_sum
 from storage.model.versions import decode_entry, newest, read_standing
 from storage.writer.writer import Writer

@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 
 from storage.device.lmdb_index import LmdbIndex
 from storage.device.memory_index import MemoryIndex
+from storage.model.checksum import DamagedError, add_checksum, pack, unpack_body
 from storage.model.index import (
     KEY_SIZE_BYTES_MAX,
     TABLES,
@@ -24,7 +25,6 @@ from storage.model.index import (
     lookup,
     prove_absent,
 )
-from storage.model.seal import DamagedError, pack, seal, unpack_body
 
 MAP_SIZE_BYTES = 16 * 1024 * 1024
 
@@ -169,7 +169,7 @@ def test_measure_counts_entries(index: Index) -> None:
 def test_absence_is_proven(index: Index) -> None:
     def fill(batch: Batch) -> None:
         for key in (b"a", b"c", b"e"):
-            batch.put("objects", key, seal(key, b"body " + key))
+            batch.put("objects", key, add_checksum(key, b"body " + key))
 
     commit(index, fill)
     with index.snapshot() as snapshot:
@@ -178,7 +178,7 @@ def test_absence_is_proven(index: Index) -> None:
         assert bytes(lookup(snapshot, "objects", b"c") or b"") == b"body c"
         prove_absent(snapshot, "objects", b"bb", b"bb")
         prove_absent(snapshot, "rows", b"x")
-    commit(index, lambda batch: batch.put("objects", b"c", seal(b"x", b"body c")))
+    commit(index, lambda batch: batch.put("objects", b"c", add_checksum(b"x", b"body c")))
     with index.snapshot() as snapshot:
         for key in (b"b", b"c", b"d"):
             with pytest.raises(DamagedError):

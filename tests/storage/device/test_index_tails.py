@@ -9,7 +9,7 @@ import pytest
 from atoll.world import real_world
 from storage.device.folder import DeviceFolder
 from storage.device.lmdb_index import LmdbIndex
-from storage.model.seal import seal
+from storage.model.checksum import add_checksum
 
 SIZES = (10, 4079, 4080, 4081, 4104, 5104, 5105, 8176, 8200, 65544)
 
@@ -23,7 +23,7 @@ def index(tmp_path):
 def test_a_payload_of_4_kib_takes_one_page(index):
     with index.batch() as batch:
         for number in range(1000):
-            batch.put("inline", number.to_bytes(16), seal(b"", bytes(4096)))
+            batch.put("inline", number.to_bytes(16), add_checksum(b"", bytes(4096)))
     assert index.measure()["pages"] < 1100
 
 

@@ -56,10 +56,10 @@ def stamp(n):
 
 
 def put(n, where=Where.FILE):
-    payload, seal = build_image(body(n), {}) if where == Where.FILE else (body(n), b"")
+    payload, checksum = build_image(body(n), {}) if where == Where.FILE else (body(n), b"")
     record = ObjectRecord(
         RECORD_VERSION, "a", "c", str(n), b"id", *[stamp(n)] * 3, State.DATA, SIZE, "", "", {}, {},
-        b"", location=Location(where, seal),
+        b"", location=Location(where, checksum),
     )  # fmt: skip
     return PutObject(0, n.to_bytes(16), record, payload)
 
@@ -69,8 +69,8 @@ def delete(n):
 
 
 def fragment(n):
-    image, seal = build_image(body(n), {})
-    entry = Fragment(1, 0, n.to_bytes(16), stamp(n), 0, 2, 2, 65536, 2 * SIZE, seal)
+    image, checksum = build_image(body(n), {})
+    entry = Fragment(1, 0, n.to_bytes(16), stamp(n), 0, 2, 2, 65536, 2 * SIZE, checksum)
     return PackFragment(entry, image, may_defer=True)
 
 
@@ -122,7 +122,7 @@ class Device:
             return read(PackedSnapshot(snapshot, self.payloads), *arguments)
 
     def open(self, n, suffix=b""):
-        return closing(self.payloads.open(stamp(n) + suffix, SIZE, put(n).record.location.seal))
+        return closing(self.payloads.open(stamp(n) + suffix, SIZE, put(n).record.location.checksum))
 
     def has(self, n, suffix=b""):
         with self.open(n, suffix) as reader:

@@ -29,14 +29,14 @@ def payload_of(size: int) -> bytes:
 def store(folder: PayloadFolder, data: bytes, write_id: bytes = WRITE_ID) -> bytes:
     writer = folder.create(write_id)
     writer.write(data)
-    seal, identity = writer.publish(DESCRIPTION)
+    checksum, identity = writer.publish(DESCRIPTION)
     assert identity == blake3(data).digest()
-    return seal
+    return checksum
 
 
-def read(folder: PayloadFolder, size: int, seal: bytes, write_id: bytes = WRITE_ID) -> bytes:
+def read(folder: PayloadFolder, size: int, checksum: bytes, write_id: bytes = WRITE_ID) -> bytes:
     """Read all blocks, two at a time."""
-    reader = folder.open(write_id, size, seal)
+    reader = folder.open(write_id, size, checksum)
     try:
         found, buffer = b"", memoryview(bytearray(2 * BLOCK_SIZE_BYTES))
         for block in range(0, -(-size // BLOCK_SIZE_BYTES), 2):
@@ -67,8 +67,8 @@ BLOCK = BLOCK_SIZE_BYTES
 )
 def test_what_was_written_is_read(folder: PayloadFolder, size: int) -> None:
     data = payload_of(size)
-    seal = store(folder, data)
-    assert read(folder, size, seal) == data
+    checksum = store(folder, data)
+    assert read(folder, size, checksum) == data
     assert folder.has(WRITE_ID)
     assert read_description(folder.disk, folder.path(WRITE_ID)) == DESCRIPTION
 
@@ -76,19 +76,19 @@ def test_what_was_written_is_read(folder: PayloadFolder, size: int) -> None:
 def test_a_second_copy_leaves_a_whole_one_alone() -> None:
     disk, folder = memory_folder()
     data = payload_of(2 * BLOCK + 3)
-    seal = store(folder, data)
+    checksum = store(folder, data)
     held = disk.files[folder.path(WRITE_ID)]
-    assert store(folder, data) == seal
+    assert store(folder, data) == checksum
     assert disk.files[folder.path(WRITE_ID)] is held
     held.written[BLOCK] ^= 1
-    assert store(folder, data) == seal
-    assert read(folder, len(data), seal) == data
+    assert store(folder, data) == checksum
+    assert read(folder, len(data), checksum) == data
 
 
 def test_what_nobody_finished_is_replaced(folder: PayloadFolder) -> None:
     store(folder, b"left half done")
-    seal = store(folder, payload_of(BLOCK + 1))
-    assert read(folder, BLOCK + 1, seal) == payload_of(BLOCK + 1)
+    checksum = store(folder, payload_of(BLOCK + 1))
+    assert read(folder, BLOCK + 1, checksum) == payload_of(BLOCK + 1)
 
 
 @settings(
@@ -105,22 +105,22 @@ def test_pieces_of_any_size(pieces: list[int]) -> None:
     for piece in pieces:
         writer.write(memoryview(data)[start : start + piece])
         start += piece
-    seal, identity = writer.publish(DESCRIPTION)
+    checksum, identity = writer.publish(DESCRIPTION)
     assert identity == blake3(data).digest()
-    assert seal == store(folder, data, at(2)), "the seal does not depend on the pieces"
-    assert read(folder, len(data), seal) == data
+    assert checksum == store(folder, data, at(2)), "the checksum does not depend on the pieces"
+    assert read(folder, len(data), checksum) == data
 
 
 def test_golden_bytes() -> None:
     disk, folder = memory_folder()
     data = b"payload" * 10_000
-    seal = store(folder, data)
+    checksum = store(folder, data)
     stored = bytes(disk.files[folder.path(WRITE_ID)].written)
     assert folder.path(WRITE_ID) == ROOT / "payload" / "dc" / WRITE_ID.hex()
     assert stored[: len(data)] == data
     blocks = (data[:BLOCK], data[BLOCK:])
     assert stored[len(data) :][:16] == b"".join(xxhash.xxh3_64_digest(one) for one in blocks)
-    assert stored[-16:] == seal
+    assert stored[-16:] == checksum
     assert stored[-40:-32] == b"ATOLLPL1"
     assert stored[len(data) :].hex() == GOLDEN_END
 
@@ -140,33 +140,33 @@ def test_nothing_shows_before_it_is_published() -> None:
 def test_every_flipped_bit_is_noticed(size: int) -> None:
     disk, folder = memory_folder()
     data = payload_of(size)
-    seal = store(folder, data)
+    checksum = store(folder, data)
     stored = disk.files[folder.path(WRITE_ID)].written
     for offset in range(len(stored)):
         for bit in range(8):
             stored[offset] ^= 1 << bit
             with pytest.raises(PayloadDamagedError):
-                read(folder, size, seal)
+                read(folder, size, checksum)
             if offset < size:
                 assert read_description(disk, folder.path(WRITE_ID)) == DESCRIPTION
             else:
                 with pytest.raises(PayloadDamagedError):
                     read_description(disk, folder.path(WRITE_ID))
             stored[offset] ^= 1 << bit
-    assert read(folder, size, seal) == data
+    assert read(folder, size, checksum) == data
 
 
 def test_a_flipped_bit_spoils_its_block_alone() -> None:
     disk, folder = memory_folder()
     size = 4 * BLOCK + 9
     data = payload_of(size)
-    seal = store(folder, data)
+    checksum = store(folder, data)
     stored = disk.files[folder.path(WRITE_ID)].written
     rng = random.Random(1)
     for _ in range(40):
         offset = rng.randrange(size)
         stored[offset] ^= 1 << rng.randrange(8)
-        reader = folder.open(WRITE_ID, size, seal)
+        reader = folder.open(WRITE_ID, size, checksum)
         buffer = memoryview(bytearray(BLOCK))
         for block in range(5):
             if block == offset // BLOCK:
@@ -181,44 +181,44 @@ def test_a_flipped_bit_spoils_its_block_alone() -> None:
 
 def test_every_truncation_and_any_extension_is_noticed() -> None:
     disk, folder = memory_folder()
-    seal = store(folder, payload_of(50))
+    checksum = store(folder, payload_of(50))
     content = disk.files[folder.path(WRITE_ID)]
     whole = bytes(content.written)
     for length in [*range(len(whole)), len(whole) + 1, len(whole) + 70_000]:
         content.written = bytearray(whole[:length].ljust(length, b"\0"))
         with pytest.raises(PayloadDamagedError):
-            read(folder, 50, seal)
+            read(folder, 50, checksum)
         with pytest.raises(PayloadDamagedError):
             read_description(disk, folder.path(WRITE_ID))
 
 
 def test_swapped_blocks_are_noticed() -> None:
     disk, folder = memory_folder()
-    seal = store(folder, payload_of(3 * BLOCK))
+    checksum = store(folder, payload_of(3 * BLOCK))
     stored = disk.files[folder.path(WRITE_ID)].written
     stored[:BLOCK], stored[BLOCK : 2 * BLOCK] = stored[BLOCK : 2 * BLOCK], stored[:BLOCK]
     with pytest.raises(PayloadDamagedError):
-        read(folder, 3 * BLOCK, seal)
+        read(folder, 3 * BLOCK, checksum)
 
 
 def test_another_write_s_file_is_noticed() -> None:
     """A misdirected write, and an older file under the same name."""
     disk, folder = memory_folder()
     one, other = payload_of(100), bytes(100)
-    seal, other_seal = store(folder, one), store(folder, other, at(2))
-    assert seal != other_seal
+    checksum, other_checksum = store(folder, one), store(folder, other, at(2))
+    assert checksum != other_checksum
     disk.files[folder.path(WRITE_ID)] = disk.files[folder.path(at(2))]
     with pytest.raises(PayloadDamagedError, match="another write"):
-        read(folder, 100, seal)
+        read(folder, 100, checksum)
     for size in (99, 101, 100 + BLOCK):
         with pytest.raises(PayloadDamagedError):
-            read(folder, size, other_seal, at(2))
+            read(folder, size, other_checksum, at(2))
 
 
 def test_a_failing_disk_is_not_damage() -> None:
     disk, folder = memory_folder()
-    seal = store(folder, payload_of(100))
-    reader = folder.open(WRITE_ID, 100, seal)
+    checksum = store(folder, payload_of(100))
+    reader = folder.open(WRITE_ID, 100, checksum)
 
     def fail(operation: str, path: Path) -> None:
         if operation == "read":
@@ -228,17 +228,17 @@ def test_a_failing_disk_is_not_damage() -> None:
     with pytest.raises(DiskError):
         reader.read_blocks(memoryview(bytearray(BLOCK)), 0)
     with pytest.raises(DiskError):
-        folder.open(WRITE_ID, 100, seal)
+        folder.open(WRITE_ID, 100, checksum)
     assert folder.has(WRITE_ID)
 
 
 def test_quarantine(folder: PayloadFolder) -> None:
-    seal = store(folder, b"x" * 100)
+    checksum = store(folder, b"x" * 100)
     for _ in range(2):
         folder.set_aside(WRITE_ID)
         assert folder.disk.entries(folder.quarantine) == [WRITE_ID.hex()]
         with pytest.raises(FileNotFoundError):
-            folder.open(WRITE_ID, 100, seal)
+            folder.open(WRITE_ID, 100, checksum)
     folder.remove(WRITE_ID)
     assert folder.disk.entries(folder.quarantine) == [WRITE_ID.hex()]
 

@@ -11,13 +11,13 @@ from hypothesis import given, settings
 import storage.object.stretch
 from storage.container.stretch import RowStretch, read_row_stretch
 from storage.device.comparison import range_digests
+from storage.model.checksum import CHECKSUM_SIZE_BYTES
 from storage.model.due import read_due
 from storage.model.listing import Source
 from storage.model.mutation import Promise, PutObject, PutRows, PutStretch, Status
 from storage.model.object import Location, Where, digest_key, object_prefix
 from storage.model.paging import count_ranges
 from storage.model.row import scan_rows, scan_rows_back
-from storage.model.seal import SEAL_SIZE_BYTES
 from storage.model.sums import RANGES_SIZE_BYTES, ring_key
 from storage.object.stretch import Agreed, Stretch, read_stretch
 from tests.storage.storage_samples import ACCOUNT_HASH, CONTAINER_HASH, CONTAINER_ID, Samples, at
@@ -153,7 +153,7 @@ def test_a_range_that_changed_is_not_sent() -> None:
     with source.index.snapshot() as snapshot:
         stretch = read_stretch(snapshot, 0, known, b"", b"")
     assert stretch.names == 1
-    ((key, _, _),) = msgpack.unpackb(stretch.entries[SEAL_SIZE_BYTES:])
+    ((key, _, _),) = msgpack.unpackb(stretch.entries[CHECKSUM_SIZE_BYTES:])
     assert digest_key(key) == digest_key(ring_key(0) + Samples.name_hash("b"))
 
 

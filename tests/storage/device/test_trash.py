@@ -104,9 +104,9 @@ class TrashDevice(Device):
         with self.index.snapshot() as view:
             return [
                 images(self.payloads)[name][:SIZE]
-                if seal
+                if checksum
                 else read_inline(PackedSnapshot(view, self.payloads), name)
-                for name, _, seal, _ in all_references(view)
+                for name, _, checksum, _ in all_references(view)
             ]
 
     def stored(self):
@@ -225,13 +225,13 @@ async def test_leftover_files_wait_for_the_feature_and_give_way(autojump_clock, 
 
     async def leave(n):
         description = {"place": object_prefix(0, n.to_bytes(16)).hex()}
-        seal, _ = payloads.create(stamp(n)).publish(description, body(n))
+        checksum, _ = payloads.create(stamp(n)).publish(description, body(n))
         await trio.sleep(5)
         assert (
             Leftovers(device.index, payloads, device.world, 0, upkeep.discard_file).run_once() == 1
         )
         await trio.sleep(5)
-        return put(n).record._replace(location=Location(Where.FILE, seal))
+        return put(n).record._replace(location=Location(Where.FILE, checksum))
 
     await leave(1)
     assert device.stored() == 0

@@ -19,7 +19,7 @@ from native._kernels import ffi, lib
 from native.store import StalledRead, Status, Traffic
 from storage.data_folder import StorageFolder
 from storage.device.lmdb_index import LmdbIndex
-from storage.model.seal import unpack_body
+from storage.model.checksum import unpack_body
 from storage.node.native_reads import NativeReads
 from storage.node.node import open_node
 from storage.processes import bootstrap, local_cluster

@@ -12,10 +12,10 @@ import trio
 
 from atoll.world.real_network import stream_pair
 from native.store import Reader, Status
+from storage.model.checksum import unpack
 from storage.model.features import NAMES, READ_CHANNELS
 from storage.model.fragments import file_name, map_of
 from storage.model.object import FRAGMENTS, TABLE, Location, Where, decode_object, encode_object
-from storage.model.seal import unpack
 from storage.model.versions import SUMMARY, encode_summary, version_key
 from storage.node import read_channels
 from storage.node.peers import Peers

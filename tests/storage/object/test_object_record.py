@@ -7,6 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from storage.device.memory_index import MemoryIndex
+from storage.model.checksum import DamagedError, pack, unpack
 from storage.model.object import (
     PREFIX_SIZE_BYTES,
     Location,
@@ -21,7 +22,6 @@ from storage.model.object import (
     root_key,
     tombstone,
 )
-from storage.model.seal import DamagedError, pack, unpack
 from storage.model.versions import newest, object_key
 from tests.storage.storage_samples import Samples, at
 

@@ -13,12 +13,12 @@ from storage.device.comparison import range_of
 from storage.device.container_names import names_in
 from storage.fleet.container_mover import ContainerMover, Tell
 from storage.fleet.move_orders import Order, find_order, give_order
+from storage.model.checksum import unpack_body
 from storage.model.container import ContainerRecord, Stage
 from storage.model.fragments import Fragment, scan_fragments
 from storage.model.index import walk
 from storage.model.listing import Query
 from storage.model.object import ObjectRecord, Where
-from storage.model.seal import unpack_body
 from storage.model.versions import decode_entry
 from storage.placement.epochs import Epochs
 from storage.proxy.engine import Attributes, Condition, Versioning

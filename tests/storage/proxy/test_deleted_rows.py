@@ -7,10 +7,10 @@ from types import SimpleNamespace
 import pytest
 
 from storage.model import row as row_module
+from storage.model.checksum import DamagedError
 from storage.model.listing import Query, Source
 from storage.model.mutation import PutRow
 from storage.model.row import SLICE_SIZE_BYTES, Row, scan_rows, scan_rows_back
-from storage.model.seal import DamagedError
 from storage.model.sparse_rows import SparseSnapshot
 from storage.model.timestamp import ZERO
 from storage.model.version_rows import VersionQuery, list_versions, version_row_name

@@ -29,10 +29,10 @@ class Write:
         for number in voters:
             await self.replica(number).take([withdrawal], 5)
 
-    async def seal(self, number):
+    async def checksum(self, number):
         prefix = self.store.prefix("o")
         (fragment,) = await self.replica(number).read(reads.FRAGMENTS, prefix, self.record.write_id)
-        return fragment.seal
+        return fragment.checksum
 
 
 @asynccontextmanager
@@ -48,12 +48,12 @@ async def misplaced_write(size=5000):
 @pytest.mark.parametrize("size", [5000, 5 * MIB], ids=["small", "large"])
 async def test_a_late_record_finds_its_moved_fragment(autojump_clock, holders, size):
     async with misplaced_write(size) as write:
-        store, voters, seal = write.store, write.own[:3], await write.seal(write.leaving)
+        store, voters, checksum = write.store, write.own[:3], await write.checksum(write.leaving)
         await write.withdraw(voters[: 3 - holders])  # the first voter would repair it
         report = await Keeper(store).sweep({write.leaving})
         assert not report.misplaced
         assert places(store, write.record) == {n: [one] for n, one in enumerate(write.own)}
-        assert await write.seal(write.own[5]) == seal  # or it could replace a rebuilt file
+        assert await write.checksum(write.own[5]) == checksum  # or it could replace a rebuilt file
         put = PutObject(*write.name, write.record, authority=Authority.PEER)
         for number in voters:
             await write.replica(number).take([put], 5)

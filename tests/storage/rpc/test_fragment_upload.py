@@ -52,7 +52,7 @@ async def entries(seen):
 async def test_the_fragment_is_indexed_and_readable(opened, autojump_clock):
     async with opened() as (replica, seen):
         await replica.put_fragment(FRAGMENT, {}, ARCHIVE, DEADLINE_S)
-        assert [entry._replace(seal=b"") for entry in await entries(seen)] == [FRAGMENT]
+        assert [entry._replace(checksum=b"") for entry in await entries(seen)] == [FRAGMENT]
         stored = await seen.local.open_fragment(FRAGMENT.prefix, FRAGMENT.write_id, FRAGMENT.number)
         assert await stored.read_blocks(0, 2) == ARCHIVE
         stored.close()

@@ -305,7 +305,7 @@ async def test_fragments(kind: str, tmp_path: Path) -> None:
         name_hash = seen.made.name_hash("o")
         fragment = Fragment(
             FRAGMENT_VERSION, 0, name_hash, write_id, 1, 2, 1, BLOCK_SIZE_BYTES,
-            6 * BLOCK_SIZE_BYTES, location.seal, identity,
+            6 * BLOCK_SIZE_BYTES, location.checksum, identity,
         )  # fmt: skip
         assert fragment.layout.archive_bytes == len(archive)
         await seen.put(PutFragment(fragment), at=replica)

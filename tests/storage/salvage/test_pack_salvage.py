@@ -113,11 +113,11 @@ def test_the_objects_of_a_lost_pack_are_named_and_queued_for_repair(device):
 
 
 def test_a_fragment_that_only_its_pack_knows_is_indexed(device):
-    image, seal = build_image(b"piece", {})
+    image, checksum = build_image(b"piece", {})
     fragment = Fragment(FRAGMENT_VERSION, 0, Samples.name_hash("o"), bytes(12), 0, 2, 1, 64, 10)
-    fragment = fragment._replace(seal=seal)
+    fragment = fragment._replace(checksum=checksum)
     with closing(PackAppender(device.payloads, b"salt")) as appender:
-        appender.append(fragment.file_name, image, 5, seal, msgpack.packb(fragment))
+        appender.append(fragment.file_name, image, 5, checksum, msgpack.packb(fragment))
         appender.sync()
     device.fail("for the test")
     assert run(device).exit_code == 3

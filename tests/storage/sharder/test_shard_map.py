@@ -9,10 +9,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from storage.model.checksum import DamagedError
 from storage.model.container import ContainerRecord
 from storage.model.listing import Query, Source, list_rows
 from storage.model.row import Row
-from storage.model.seal import DamagedError
 from storage.model.shard_listing import JoinedPage
 from storage.model.shards import SHARD_MAP, Shard, ShardMap, position_of, shard_map
 from storage.model.timestamp import ZERO

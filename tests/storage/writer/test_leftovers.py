@@ -14,10 +14,10 @@ from atoll.world import DiskError, World
 from atoll.world.simulated import EPOCH_NS, MemoryDisk, SimulatedClock, simulated_world
 from storage.device.memory_index import MemoryIndex
 from storage.device.payload import PayloadFolder
+from storage.model.checksum import unpack
 from storage.model.index import Snapshot
 from storage.model.mutation import Mutation
 from storage.model.object import Location, ObjectRecord, Where, object_prefix
-from storage.model.seal import unpack
 from storage.model.versions import decode_entry
 from storage.writer import leftover_sweep
 from storage.writer.leftovers import Leftovers
@@ -58,8 +58,8 @@ class Bench:
         upload = self.payloads.create(record.write_id)
         upload.write(b"123456789")
         place = object_prefix(0, Samples.name_hash(name)).hex()
-        seal, _ = upload.publish({"place": place, "name": name})
-        placed = record._replace(location=Location(Where.FILE, seal))
+        checksum, _ = upload.publish({"place": place, "name": name})
+        placed = record._replace(location=Location(Where.FILE, checksum))
         return [put._replace(record=placed), row], self.payloads.path(record.write_id)  # type: ignore[union-attr,call-arg,list-item]
 
     def sweep(self) -> int:

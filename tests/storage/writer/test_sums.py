@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from storage.model.checksum import pack
 from storage.model.mutation import MarkDamaged, PutObject
 from storage.model.object import DAMAGES
-from storage.model.seal import pack
 from storage.model.sums import TABLE, Sum, encode_sum, read_sum, ring_key
 from storage.writer.recount import count_sums, upgrade_sums
 from tests.storage.storage_samples import Samples, spoil

@@ -20,6 +20,7 @@ from storage.device.payload import PayloadFolder
 from storage.device.space import RESERVE_FILE
 from storage.device.transaction import read_highest
 from storage.model.blocks import BLOCK_SIZE_BYTES
+from storage.model.checksum import unpack
 from storage.model.container import VERSIONING, read_container
 from storage.model.due import DueKind, read_due
 from storage.model.index import Index, IndexFailedError, IndexFullError, Snapshot
@@ -53,7 +54,6 @@ from storage.model.object import (
     root_key,
 )
 from storage.model.row import Counters, Row, decode_counters, read_row, scan_rows
-from storage.model.seal import unpack
 from storage.model.sums import RANGES, Sum, read_sum, ring_key
 from storage.model.timestamp import ZERO
 from storage.model.versions import decode_entry, find_version
@@ -422,8 +422,8 @@ def put_file(bench: Bench, name: str, size: int = 100) -> tuple[list[Mutation], 
     assert isinstance(put, PutObject)
     upload = bench.payloads.create(put.record.write_id)
     upload.write(bytes(size))
-    seal, _ = upload.publish({"place": object_prefix(0, put.name_hash).hex()})
-    record = put.record._replace(location=Location(Where.FILE, seal), size_bytes=size)
+    checksum, _ = upload.publish({"place": object_prefix(0, put.name_hash).hex()})
+    record = put.record._replace(location=Location(Where.FILE, checksum), size_bytes=size)
     return [put._replace(record=record), row], bench.payloads.path(record.write_id)
 
 
@@ -449,7 +449,7 @@ def test_a_published_file_is_adopted(bench: Bench) -> None:
     """A reader brings the record to a replica whose writer published the payload, and died."""
     [put, row], path = put_file(bench, "a")
     assert isinstance(put, PutObject)
-    hollow = Location(Where.DAMAGED, put.record.location.seal)
+    hollow = Location(Where.DAMAGED, put.record.location.checksum)
     bench.accept([put._replace(record=put.record._replace(location=hollow)), row])
     found = bench.newest("a")
     assert found is not None
@@ -620,7 +620,7 @@ def test_a_damaged_group_fails_alone(bench: Bench) -> None:
     table = bench.memory.tables["digests"]
     place = digest_key(object_prefix(0, Samples.name_hash("b")))
     stored = table.values[place]
-    table.put(place, b"not sealed")
+    table.put(place, b"no checksum")
     good, bad, last = (bench.samples.put(name, b"22") for name in "cbd")
     outcomes = bench.writer.apply([good, bad, last])
     assert [[one.status for one in group] for group in outcomes] == [

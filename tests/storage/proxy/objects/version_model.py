@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from itertools import groupby
 
+from storage.model.checksum import unpack_body
 from storage.model.container import ContainerRecord
 from storage.model.errors import ObjectMissingError, VersionMissingError
 from storage.model.index import Snapshot, walk
@@ -19,7 +20,6 @@ from storage.model.object import (
     root_key,
 )
 from storage.model.row import Counters, decode_counters, scan_rows
-from storage.model.seal import unpack_body
 from storage.model.sums import read_sum
 from storage.model.version_rows import VersionQuery, versions_id
 from storage.model.versions import decode_entry, find_fault
