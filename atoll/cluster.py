@@ -28,9 +28,10 @@ class Cluster:
         cluster_id: 32 hex digits.
         hash_salt: 32 bytes in hex; part of the hash that decides where each name is stored, so it
             can never change.
-        token_secret: 32 bytes in hex; the cluster's secret. Use it through `atoll.cluster_secret`.
-        encryption_secrets: the versions of `atoll.master_secrets`. Each is 32 bytes in hex,
-            wrapped by `atoll.transit`, or empty if it is retired.
+        token_secret: 32 bytes in hex; the cluster's secret. Use it through
+            `atoll.crypto.cluster_secret`.
+        encryption_secrets: the versions of `atoll.crypto.master_secrets`. Each is 32 bytes in hex,
+            wrapped by `atoll.crypto.transit`, or empty if it is retired.
         uses_tls: whether nodes speak TLS to each other, unless their settings say otherwise.
         former_secrets: the predecessors of `token_secret`, oldest first; they open stored data.
         staged_secret: its successor, which is accepted already, early in a rotation.
@@ -181,6 +182,6 @@ def require_cluster(disk: Disk, data: Path) -> Cluster:
 def secret_of(data: Path, world: World) -> bytes:
     """Return the cluster's first secret, for keys that must never change; raises RefusedError.
 
-    No rotation takes these from a thief, so prefer `atoll.cluster_secret`.
+    No rotation takes these from a thief, so prefer `atoll.crypto.cluster_secret`.
     """
     return bytes.fromhex(require_cluster(world.disk, data).all_secrets[0])

@@ -17,7 +17,7 @@ from pathlib import Path
 
 from sqlalchemy import insert
 
-from atoll.sealer import Sealer
+from atoll.crypto.sealer import Sealer
 from atoll.sql import DatabaseSettings
 from atoll.sql.migration import upgrade
 from atoll.sql.opening import open_engines

@@ -11,7 +11,7 @@ import trio
 from atoll.agent import census
 from atoll.bus import Body, Message
 from atoll.cluster import read_cluster
-from atoll.cluster_secret import ClusterSecret
+from atoll.crypto.cluster_secret import ClusterSecret
 from atoll.errors import RefusedError
 from atoll.failures import InvalidError
 from atoll.fairness.limiter import urgently

@@ -14,14 +14,14 @@ from starlette.responses import Response
 
 from atoll.agent.revisions import Version
 from atoll.bus import Body
-from atoll.cluster_secret import (
+from atoll.crypto.cluster_secret import (
     Derived,
     Secret,
     versions_of,
 )
+from atoll.crypto.sealer import Sealer
 from atoll.features import Announcement
 from atoll.object_store import confirmed_time_s
-from atoll.sealer import Sealer
 from atoll.sql.runner import TransactionRunner
 from atoll.sql.transaction import SYSTEM, Caller
 from atoll.usage import Load, Usage

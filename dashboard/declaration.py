@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, cast
 
 import trio
 
-from atoll.cluster_secret import ClusterSecret
 from atoll.config import ServerSettings
 from atoll.control.addresses import STORE
+from atoll.crypto.cluster_secret import ClusterSecret
 from atoll.errors import ConfigError
 from atoll.web import Problem, Service, ServiceContext
 from dashboard import extensions

@@ -22,8 +22,8 @@ from pydantic_core import from_json, to_json
 from starlette.requests import Request
 from starlette.responses import Response
 
-from atoll.cluster_secret import Secret
-from atoll.sealer import Sealer, UnsealError
+from atoll.crypto.cluster_secret import Secret
+from atoll.crypto.sealer import Sealer, UnsealError
 from atoll.world import World, wall_s
 from identity.facade.key_logins import KeyLogin, LoginCredentials
 

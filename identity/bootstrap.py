@@ -11,11 +11,6 @@ from blake3 import blake3
 
 from atoll.aws.regions import Region
 from atoll.cluster import secret_of as secret_of
-from atoll.cluster_secret import (
-    ClusterSecret,
-    Secret,
-    versions_of,
-)
 from atoll.config import Config
 from atoll.control.addresses import (
     DASHBOARD,
@@ -24,6 +19,11 @@ from atoll.control.addresses import (
     url_of_administrators,
 )
 from atoll.control.location import read_node, uses_lease
+from atoll.crypto.cluster_secret import (
+    ClusterSecret,
+    Secret,
+    versions_of,
+)
 from atoll.errors import ConfigError
 from atoll.registry import SERVICES
 from atoll.roles import Bootstrap, RoleInstance, ScreenLine

@@ -132,7 +132,7 @@ def _print_named(rows: Iterable[Mapping[str, Any]], as_json: bool) -> None:
 
 
 def _first_passwords(data: Path) -> Any:
-    from atoll.cluster_secret import ClusterSecret
+    from atoll.crypto.cluster_secret import ClusterSecret
     from atoll.world import real_world
     from identity.bootstrap import first_passwords
 
@@ -147,11 +147,11 @@ def _run(data: Path, function: Callable[..., Any], *args: object, changes: bool 
     """
     import trio
 
-    from atoll.cluster_secret import ClusterSecret
     from atoll.config import load_config
     from atoll.config.cluster_settings import inherit
     from atoll.control.backups.write_through import WriteThrough
     from atoll.control.cli import run_on_site
+    from atoll.crypto.cluster_secret import ClusterSecret
     from atoll.data_folder import DataFolder
     from atoll.failures import Failure
     from atoll.registry import load_registry

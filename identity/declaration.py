@@ -9,7 +9,7 @@ from functools import partial
 from starlette.requests import Request
 
 from atoll.catalog import node_catalog
-from atoll.cluster_secret import ClusterSecret
+from atoll.crypto.cluster_secret import ClusterSecret
 from atoll.guest_access import STORE, guest_catalog
 from atoll.oidc import load_providers
 from atoll.oidc.settings import OidcSettings

@@ -13,7 +13,7 @@ from typing import Any, Final
 import trio
 from typing_extensions import Buffer
 
-from atoll.certificates import pem_file
+from atoll.crypto.certificates import pem_file
 from atoll.invariant import invariant
 from atoll.world.real import SocketStream
 from atoll.world.tls import RECORD_BYTES_MAX
@@ -28,8 +28,8 @@ class NativeTls:
     """A TLS context, from PEM files.
 
     Args:
-        authority: must have signed the peer's certificate, as in `atoll.node_tls`. Without it, the
-            context is for a server that accepts any client.
+        authority: must have signed the peer's certificate, as in `atoll.crypto.node_tls`.
+            Without it, the context is for a server that accepts any client.
 
     Raises:
         OSError: a file cannot be read.

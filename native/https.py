@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import trio
 
-from atoll.certificates import Certificates
+from atoll.crypto.certificates import Certificates
 from atoll.http import tls_context
 from atoll.http.response import Parts
 from atoll.http.transport import TURN_BYTES, SocketTransport

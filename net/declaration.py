@@ -9,8 +9,8 @@ from typing import Any
 
 from atoll.agent import census
 from atoll.cluster import read_cluster
-from atoll.cluster_secret import ClusterSecret
 from atoll.control.agents import host_name
+from atoll.crypto.cluster_secret import ClusterSecret
 from atoll.errors import RefusedError
 from atoll.reconciler import Report
 from atoll.sql.transaction import SYSTEM

@@ -10,8 +10,8 @@ import trio
 from sqlalchemy import and_
 
 from atoll.cluster import read_cluster
-from atoll.cluster_secret import ClusterSecret
 from atoll.control.settings import ControlSettings
+from atoll.crypto.cluster_secret import ClusterSecret
 from atoll.errors import RefusedError
 from atoll.reconciler import Report
 from atoll.times import format_time_ms

@@ -13,10 +13,10 @@ import trio
 from sqlalchemy import Connection
 
 from atoll.aws.regions import Region
-from atoll.cluster_secret import Secret
 from atoll.config import Config
+from atoll.crypto.cluster_secret import Secret
+from atoll.crypto.sealer import Sealer
 from atoll.gil import yielding
-from atoll.sealer import Sealer
 from atoll.sql import Database
 from atoll.sql.runner import TransactionRunner
 from atoll.sql.transaction import SYSTEM, Caller

@@ -10,10 +10,10 @@ import trio
 
 from atoll.config import Config, MetricsSettings, ServerSettings
 from atoll.control.addresses import local_services
+from atoll.crypto.node_tls import NodesSettings
 from atoll.data_folder import DataFolder
 from atoll.errors import NotRunningError, OperatorError
 from atoll.host.diagnosis import Finding
-from atoll.node_tls import NodesSettings
 from atoll.registry import REGISTRY_MODULE
 from atoll.supervisor.lock import holder
 from atoll.up.screen import fetch_screen

@@ -9,8 +9,8 @@ from functools import partial
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from atoll.certificate_expiry import ExpiryWatch, expiry_text
 from atoll.client.session import read_credentials
+from atoll.crypto.certificate_expiry import ExpiryWatch, expiry_text
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError, RefusedError
 from atoll.host.requirements import Condition

@@ -6,7 +6,7 @@ from itertools import count
 from types import SimpleNamespace
 
 from atoll.cluster import create_cluster, update_cluster, write_cluster
-from atoll.cluster_secret import REREAD_S, ClusterSecret
+from atoll.crypto.cluster_secret import REREAD_S, ClusterSecret
 from atoll.world import real_world
 from storage.node.rotation_steps import next_step
 
@@ -27,7 +27,7 @@ RETIRED = advance(SWITCHED)
 
 def rotate_secret(data, monkeypatch):
     """Replace the secret of services that run in this process."""
-    monkeypatch.setattr("atoll.cluster_secret.REREAD_S", 0)
+    monkeypatch.setattr("atoll.crypto.cluster_secret.REREAD_S", 0)
     update_cluster(WORLD.disk, data, lambda cluster: advance(cluster, 3))
 
 

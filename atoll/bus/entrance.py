@@ -13,7 +13,7 @@ import trio
 from atoll.bus.credentials import Credential, issue
 from atoll.bus.handshake import HANDSHAKE_S, HELLO_BYTES_MAX, HandshakeError, authenticate
 from atoll.bus.wire import Wire
-from atoll.cluster_secret import Secret, versions_of, watch_retirements
+from atoll.crypto.cluster_secret import Secret, versions_of, watch_retirements
 from atoll.log import get_logger
 from atoll.world import Listener, Stream, World
 from atoll.world.real import peer_uid

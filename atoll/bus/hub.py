@@ -16,7 +16,7 @@ from atoll.bus.handshake import welcome
 from atoll.bus.interface import Body
 from atoll.bus.queues import QueuedMessage, Queues
 from atoll.bus.wire import LINE_SIZE_BYTES_MAX, Wire
-from atoll.cluster_secret import Secret
+from atoll.crypto.cluster_secret import Secret
 from atoll.failures import Failure, InvalidError
 from atoll.log import get_logger
 from atoll.world import Listener, World

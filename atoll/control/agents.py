@@ -18,13 +18,13 @@ from atoll.bus.credentials import issue, read_credential, write_credential
 from atoll.bus.hub import Hub
 from atoll.bus.memory import MemoryBus
 from atoll.bus.remote import HubAddress, RemoteBus
-from atoll.cluster_secret import ClusterSecret
 from atoll.config import Config, ServerSettings
 from atoll.control.addresses import enabled_services
 from atoll.control.location import has_home, read_node
 from atoll.control.settings import ControlSettings
+from atoll.crypto.cluster_secret import ClusterSecret
+from atoll.crypto.node_tls import NodesSettings
 from atoll.data_folder import DataFolder
-from atoll.node_tls import NodesSettings
 from atoll.registry import AGENTS, SERVICES
 from atoll.roles import RoleContext
 from atoll.world import Listener, World

@@ -12,8 +12,8 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from atoll.aws.routing import refuse_service, restore_client, signed_service
 from atoll.browsers import is_visit, send_redirect
-from atoll.cluster_secret import Secret, versions_of
 from atoll.control.addresses import DASHBOARD
+from atoll.crypto.cluster_secret import Secret, versions_of
 
 
 class Gateway:

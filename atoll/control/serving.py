@@ -12,7 +12,6 @@ from starlette.middleware.cors import CORSMiddleware
 from starlette.types import ASGIApp
 
 from atoll.cluster import read_cluster
-from atoll.cluster_secret import ClusterSecret
 from atoll.control.addresses import enabled_services, for_administrators, url_of_services
 from atoll.control.backups.duty import copy_tables
 from atoll.control.backups.write_through import WriteThrough
@@ -22,6 +21,7 @@ from atoll.control.observer import report_duties
 from atoll.control.opening import open_services
 from atoll.control.proxies import BehindProxies
 from atoll.control.settings import ControlSettings
+from atoll.crypto.cluster_secret import ClusterSecret
 from atoll.metrics import Metrics
 from atoll.registry import load, load_registry
 from atoll.roles import RoleContext

@@ -17,8 +17,8 @@ from typing import Final
 
 import trio
 
-from atoll.certificates import Certificates
 from atoll.config import ServerSettings
+from atoll.crypto.certificates import Certificates
 from atoll.data_folder import DataFolder
 from atoll.http import Limits, tls_context
 from atoll.jobs.wire import receive_message, send_message, serve_own_user

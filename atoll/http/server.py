@@ -12,7 +12,7 @@ from typing import Any, NamedTuple, TypeAlias
 
 import trio
 
-from atoll.certificates import load_chain
+from atoll.crypto.certificates import load_chain
 from atoll.guest_access import client_address
 from atoll.http.admission import Admission
 from atoll.http.asgi import App

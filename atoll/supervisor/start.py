@@ -16,11 +16,11 @@ from atoll.cluster import FILE_NAME as CLUSTER_FILE
 from atoll.config import Config, LogSettings, MetricsSettings, ProcessSettings, ServerSettings
 from atoll.control.location import settle
 from atoll.control.settings import ControlSettings
+from atoll.crypto.node_tls import with_node_certificate
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError
 from atoll.log import use_files
 from atoll.metrics.location import metrics_folder
-from atoll.node_tls import with_node_certificate
 from atoll.privileges.handover import Handover, hand_over
 from atoll.registry import load, load_registry
 from atoll.roles import Bootstrap, Prepare, ReadAgain

@@ -11,8 +11,9 @@ from pathlib import Path
 import trio
 
 from atoll import BUILD_KIND, linux
-from atoll.certificate_expiry import ExpiryWatch
 from atoll.config import Config, LogSettings, MetricsSettings, ServerSettings, SupervisorSettings
+from atoll.crypto.certificate_expiry import ExpiryWatch
+from atoll.crypto.transit import Transit, TransitSettings
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError
 from atoll.freed_memory import release_freed_memory
@@ -32,7 +33,6 @@ from atoll.supervisor.sockets import Address
 from atoll.supervisor.starvation import Starvation
 from atoll.supervisor.terminal import Terminal
 from atoll.ticking import IDLE_AFTER_S, IDLE_TICK_S, activity_count, note_activity, rest, set_idle
-from atoll.transit import Transit, TransitSettings
 from atoll.version import full_version
 from atoll.world import DiskError, World
 

@@ -19,10 +19,10 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from atoll.authority import CURVE, Authority
-from atoll.certificates import load_chain
 from atoll.config import Config, ServerSettings
 from atoll.control.addresses import hosts_for_clients
+from atoll.crypto.authority import CURVE, Authority
+from atoll.crypto.certificates import load_chain
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError
 from atoll.text_files import decode_text

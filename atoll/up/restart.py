@@ -14,10 +14,10 @@ from typing import Final, NoReturn
 
 from atoll.config import Config
 from atoll.config.cluster_settings import is_node_only
+from atoll.crypto.transit import Transit, TransitSettings
 from atoll.errors import OperatorError
 from atoll.supervisor.answer import Answer
 from atoll.supervisor.supervise import Supervisor
-from atoll.transit import Transit, TransitSettings
 from atoll.up.flags import LAYOUT, display_value
 from atoll.up.request import StartRequest, check_start
 from atoll.world import World

@@ -10,9 +10,9 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
-from atoll.certificates import trust_in
 from atoll.compiled import INTERPRETED, ROOT
 from atoll.config import Config, ServerSettings
+from atoll.crypto.certificates import trust_in
 from atoll.data_folder import DataFolder
 from atoll.host.requirements import IS_CHECKOUT
 from atoll.http.client import HttpClient, HttpFailedError

@@ -11,7 +11,7 @@ from contextlib import AsyncExitStack, aclosing, asynccontextmanager, suppress
 
 import trio
 
-from atoll.node_tls import NodesSettings
+from atoll.crypto.node_tls import NodesSettings
 from atoll.world import Stream, World
 from atoll.world.tls import TlsContext, secure
 from compute.driver.streams import Buffered, serve_streams

@@ -10,8 +10,8 @@ import trio
 
 from atoll.cluster import read_cluster
 from atoll.control.agents import has_other_hosts, host_address, host_name, open_agent_bus
+from atoll.crypto.node_tls import NodesSettings
 from atoll.errors import OperatorError, RefusedError
-from atoll.node_tls import NodesSettings
 from atoll.roles import RoleContext
 from atoll.status import NOTES
 from compute.agent import shutdown

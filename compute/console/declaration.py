@@ -12,11 +12,11 @@ import trio
 from starlette.requests import Request
 from starlette.responses import Response
 
-from atoll.certificates import Certificates
 from atoll.config import ServerSettings
+from atoll.crypto.certificates import Certificates
+from atoll.crypto.node_tls import NodesSettings
 from atoll.failures import NotFoundError, UnavailableError
 from atoll.http import tls_context
-from atoll.node_tls import NodesSettings
 from atoll.web import Call, Route, Service, ServiceContext
 from atoll.web.errors import plain_body
 from atoll.world import Disk, Stream, read_file

@@ -22,7 +22,7 @@ from cryptography.hazmat.primitives.serialization import (
     load_ssh_private_key,
 )
 
-from atoll.cluster_secret import ClusterSecret
+from atoll.crypto.cluster_secret import ClusterSecret
 from atoll.exposures import Exposure
 from atoll.reconciler import Report
 from atoll.sql.transaction import SYSTEM

@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey, generate_private_key
 from sqlalchemy import Connection, insert, select
 
-from atoll.sealer import Sealer
+from atoll.crypto.sealer import Sealer
 from atoll.sql import Database
 from atoll.world import Threads
 from compute.model import bundle_keys

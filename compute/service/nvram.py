@@ -10,8 +10,8 @@ from base64 import b64decode, b64encode
 from collections.abc import Mapping
 
 from atoll.bus import Body, Message
+from atoll.crypto.sealer import UnsealError
 from atoll.failures import InvalidError, UnavailableError
-from atoll.sealer import UnsealError
 from atoll.sql.transaction import SYSTEM
 from compute import model
 from compute.facade import Compute

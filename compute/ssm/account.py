@@ -9,9 +9,9 @@ from dataclasses import dataclass
 from typing import Final
 
 from atoll.aws import kms
+from atoll.crypto.sealer import Sealer
 from atoll.failures import CodedError
 from atoll.policy import Caller
-from atoll.sealer import Sealer
 from atoll.sql import Database
 from compute.ec2.account import Ec2
 from compute.ec2.images.aliases import public_parameters

@@ -9,8 +9,8 @@ from typing import Any, Final, TypeVar
 from atoll.aws.forms import Form
 from atoll.aws.json_dialect import AwsJsonDialect, error_body
 from atoll.aws.principal import Access, request_tag_keys, tag_keys
-from atoll.cluster_secret import ClusterSecret
-from atoll.sealer import Sealer
+from atoll.crypto.cluster_secret import ClusterSecret
+from atoll.crypto.sealer import Sealer
 from atoll.web import Call, ResponseBody, Route, Service, ServiceContext
 from compute.ec2.account import Ec2
 from compute.ssm import actions, parameters

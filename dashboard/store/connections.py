@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 import trio
 
 from atoll.aws.signer import UNSIGNED_PAYLOAD, Credentials, Signer
-from atoll.certificates import trust_in
+from atoll.crypto.certificates import trust_in
 from atoll.http.client import Body, HttpAnswer, HttpClient, HttpFailedError
 from atoll.web import HttpError
 from atoll.world import World, wall_s

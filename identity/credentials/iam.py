@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from atoll.aws.regions import Region
-from atoll.cluster_secret import Secret
+from atoll.crypto.cluster_secret import Secret
 from atoll.world import World
 from identity.credentials.fixed_users import FixedUsers
 from storage.auth.keys import Keys

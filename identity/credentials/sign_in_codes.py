@@ -15,7 +15,7 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Final
 
-from atoll.cluster_secret import ClusterSecret
+from atoll.crypto.cluster_secret import ClusterSecret
 from atoll.world import World, wall_s
 from identity.roster.folder import IdentityFolder
 

@@ -10,9 +10,9 @@ from typing import Any
 
 from sqlalchemy import Connection, select
 
+from atoll.crypto.sealer import Sealer
 from atoll.json_types import Json
 from atoll.log import get_logger
-from atoll.sealer import Sealer
 from atoll.sql import Database
 from atoll.world import Clock, Disk
 from identity.driver.by_domain import DirectoriesByDomain

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from atoll.aws.principal import Access, tag_keys
-from atoll.cluster_secret import Secret
+from atoll.crypto.cluster_secret import Secret
 from atoll.failures import ForbiddenError, NotFoundError, UnauthenticatedError, UnavailableError
 from atoll.guest_access import SERVICES_HOST
 from atoll.object_store import ObjectStore, Reader

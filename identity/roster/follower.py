@@ -7,18 +7,18 @@ from urllib.parse import urlsplit
 
 import trio
 
-from atoll.certificates import trust_in
-from atoll.cluster_secret import ClusterSecret
 from atoll.config import ServerSettings
 from atoll.control.addresses import address_of_services, uses_own_node
 from atoll.control.location import HERE, SERVICE, LocationRecords, read_home, write_home
+from atoll.crypto.certificates import trust_in
+from atoll.crypto.cluster_secret import ClusterSecret
+from atoll.crypto.sealer import Sealer, UnsealError
 from atoll.failures import Failure
 from atoll.http.client import HttpClient, HttpFailedError
 from atoll.log import get_logger
 from atoll.object_store import StoreDeclaration
 from atoll.registry import STORE, load
 from atoll.roles import RoleContext
-from atoll.sealer import Sealer, UnsealError
 from atoll.world import wall_s
 from identity.api.followers import PATH
 from identity.defaults import NAME

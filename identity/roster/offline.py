@@ -10,10 +10,10 @@ import re
 from pathlib import Path
 from typing import NamedTuple
 
-from atoll.cluster_secret import Secret, versions_of
 from atoll.config import Config
+from atoll.crypto.cluster_secret import Secret, versions_of
+from atoll.crypto.sealer import Sealer
 from atoll.log import get_logger
-from atoll.sealer import Sealer
 from atoll.world import World, wall_s
 from identity.defaults import DEFAULT_DOMAIN_ID
 from identity.rbac.access_rules import permits

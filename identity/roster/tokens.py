@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from atoll.cluster_secret import Versions
+from atoll.crypto.cluster_secret import Versions
 from identity.roster.bearer import Bearer, RefusedBearerError, bearer_of_claim
 from identity.roster.entries import EntryKind, entry_key, unpack_fields
 from identity.roster.file import RosterFile, RosterView

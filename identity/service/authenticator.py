@@ -7,7 +7,7 @@ from typing import ParamSpec, TypeVar
 
 import trio
 
-from atoll.cluster_secret import Secret
+from atoll.crypto.cluster_secret import Secret
 from atoll.failures import TooManyError
 from atoll.oidc import Providers
 from atoll.reconciler import Report

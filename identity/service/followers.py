@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import msgpack
 
-from atoll.sealer import Sealer, UnsealError
+from atoll.crypto.sealer import Sealer, UnsealError
 from identity.errors import UnknownCallerError
 from identity.roster.file import RosterFile
 from identity.service.publisher import find_stale

@@ -9,7 +9,7 @@ from collections.abc import Callable
 
 import trio
 
-from atoll.cluster_secret import Secret, versions_of
+from atoll.crypto.cluster_secret import Secret, versions_of
 from atoll.exposures import Exposure
 from atoll.reconciler import Report
 from identity.credentials.passwords import FOR_MACHINES, hash_secret, is_secret

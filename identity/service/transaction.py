@@ -11,8 +11,8 @@ from typing import Final
 
 from sqlalchemy import Connection, insert, select
 
+from atoll.crypto.sealer import Sealer
 from atoll.json_types import Json
-from atoll.sealer import Sealer
 from atoll.sql import TableOperations, transaction
 from identity.driver.by_domain import DirectoriesByDomain
 from identity.errors import ConflictError, NotFoundError, duplicate

@@ -12,8 +12,8 @@ from typing import Any, Concatenate, ParamSpec, TypeVar
 import trio
 from sqlalchemy import Connection
 
-from atoll.cluster_secret import Secret
-from atoll.sealer import Sealer
+from atoll.crypto.cluster_secret import Secret
+from atoll.crypto.sealer import Sealer
 from atoll.sql import Database
 from atoll.sql.runner import TransactionRunner
 from atoll.sql.transaction import SYSTEM, Caller

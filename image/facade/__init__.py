@@ -11,15 +11,15 @@ from typing import Any
 import trio
 from sqlalchemy import Connection
 
-from atoll.cluster_secret import ClusterSecret
 from atoll.control.agents import host_name
+from atoll.crypto.cluster_secret import ClusterSecret
+from atoll.crypto.sealer import Sealer
 from atoll.failures import ConflictError, ForbiddenError, InvalidError, NotFoundError
 from atoll.ids import new_uuid
 from atoll.jobs.client import Jobs
 from atoll.jobs.job import JobData, Site
 from atoll.listing import where
 from atoll.quotas import Limits
-from atoll.sealer import Sealer
 from atoll.sql.runner import TransactionRunner
 from atoll.sql.transaction import SYSTEM, Caller
 from atoll.usage import Usage

@@ -12,10 +12,10 @@ from typing import Any, Final
 from pydantic_core import from_json
 
 from atoll.client.internal import InternalClient, ServiceError
+from atoll.crypto.sealer import Sealer
 from atoll.failures import InvalidError
 from atoll.jobs.job import JobData
 from atoll.json_types import Json
-from atoll.sealer import Sealer
 from atoll.sql.transaction import SYSTEM
 from atoll.web.operations import Operations, Reply
 from image.model import ImageRow

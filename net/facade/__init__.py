@@ -8,8 +8,8 @@ import trio
 from sqlalchemy import Connection
 
 from atoll.agent.loop import wake_up
-from atoll.cluster_secret import Secret
-from atoll.sealer import Sealer
+from atoll.crypto.cluster_secret import Secret
+from atoll.crypto.sealer import Sealer
 from atoll.sql import notify
 from atoll.sql.runner import TransactionRunner
 from atoll.sql.transaction import SYSTEM, Caller

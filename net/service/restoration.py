@@ -8,10 +8,10 @@ from contextlib import suppress
 from sqlalchemy import Table
 from sqlalchemy.exc import IntegrityError
 
-from atoll.cluster_secret import ClusterSecret
+from atoll.crypto.cluster_secret import ClusterSecret
+from atoll.crypto.sealer import Sealer
 from atoll.json_types import Json
 from atoll.restoration import Difference, Fate, Merge, Restoration, differences
-from atoll.sealer import Sealer
 from net import model
 from net.service.hosts.delivery import commit_changes
 from net.service.owners import SERVICE_OWNERS

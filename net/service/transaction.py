@@ -11,9 +11,9 @@ from sqlalchemy import (
     update,
 )
 
+from atoll.crypto.sealer import Sealer
 from atoll.json_types import Json
 from atoll.quotas import check_quota
-from atoll.sealer import Sealer
 from atoll.sql import transaction
 from net import model
 from net.errors import OverQuota, PolicyNotAuthorized

@@ -9,8 +9,8 @@ from typing import Any, Final
 import trio
 from pydantic import ValidationError
 
+from atoll.crypto.sealer import UnsealError
 from atoll.json_types import Json
-from atoll.sealer import UnsealError
 from atoll.web import Call, ResponseBody, Route
 from orchestration.api.bodies import NewStack
 from orchestration.api.calls import ONE, check_unprotected, concealed, find_stack, stack_of

@@ -10,8 +10,8 @@ from urllib.parse import quote, urlencode
 from xml.etree import ElementTree
 
 from atoll.aws.signer import Signer, canonical_query
-from atoll.certificates import trust_in
 from atoll.config import Config, ServerSettings
+from atoll.crypto.certificates import trust_in
 from atoll.http.client import HttpAnswer, HttpClient, HttpFailedError
 from atoll.world import World, wall_s
 from orchestration.engine.client import ServiceClient

@@ -8,7 +8,7 @@ from __future__ import annotations
 from base64 import b64decode, b64encode
 from typing import TypedDict
 
-from atoll.sealer import UnsealError
+from atoll.crypto.sealer import UnsealError
 from orchestration.errors import StackValidationFailed
 from orchestration.model import AwsSettings
 from orchestration.service.transaction import Transaction

@@ -10,7 +10,7 @@ from typing import Final
 
 from blake3 import blake3
 
-from atoll.cluster_secret import Derived, Secret
+from atoll.crypto.cluster_secret import Derived, Secret
 
 _CONTEXT: Final = "atoll 2026 addresses at which stacks take signals"
 _MARK_DIGITS: Final = 10

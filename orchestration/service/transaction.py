@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from atoll.sealer import Sealer
+from atoll.crypto.sealer import Sealer
 from atoll.sql import transaction
 from orchestration.template.secrecy import pack, unpack
 

@@ -1,4 +1,4 @@
-"""Rotates master keys while clients run; `atoll.master_secrets` has the states of a version.
+"""Rotates master keys while clients run; `atoll.crypto.master_secrets` has the states of a version.
 
 A count of zero can be trusted for three reasons. Devices refuse new writes under the old versions,
 however long a writer has stalled. Every device was read. And the rings stayed the same meanwhile,
@@ -21,9 +21,9 @@ import trio
 
 from atoll.cluster import WRAPPED, read_cluster, require_cluster
 from atoll.config import Config
+from atoll.crypto.master_secrets import REREAD_S, current_version
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError
-from atoll.master_secrets import REREAD_S, current_version
 from atoll.together import together
 from storage.administration.calls import ask_own, call, call_each, node_names
 from storage.administration.key_scan import KINDS, UNENCRYPTED, Action

@@ -12,8 +12,8 @@ from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from typing import NamedTuple
 
-from atoll.cluster_secret import Secret
-from atoll.sealer import Sealer
+from atoll.crypto.cluster_secret import Secret
+from atoll.crypto.sealer import Sealer
 from atoll.world import Random, World
 from storage.auth.authenticator import Identity
 from storage.auth.keys import (

@@ -12,7 +12,7 @@ from functools import lru_cache, partial
 from pathlib import Path
 from typing import Final
 
-from atoll.cluster_secret import (
+from atoll.crypto.cluster_secret import (
     Derived,
     Secret,
 )

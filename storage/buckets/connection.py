@@ -19,9 +19,9 @@ from atoll.aws.s3_client import (
     error_of,
     trusting,
 )
-from atoll.certificates import trust_in
 from atoll.client.session import read_credentials
 from atoll.console import printable
+from atoll.crypto.certificates import trust_in
 from atoll.data_folder import DataFolder
 from atoll.errors import NotRunningError, OperatorError
 from atoll.http.client import HttpAnswer, HttpFailedError

@@ -12,7 +12,7 @@ from blake3 import blake3
 
 from atoll.cluster import Cluster
 from atoll.config import Config
-from atoll.master_secrets import MasterSecrets, current_version
+from atoll.crypto.master_secrets import MasterSecrets, current_version
 
 if TYPE_CHECKING:
     from storage.node.node import Node

@@ -168,8 +168,8 @@ def join(
 
     from atoll.config import DeviceSettings
     from atoll.control.location import Member, write_member
+    from atoll.crypto.node_tls import NodesSettings
     from atoll.feature_record import extend_record
-    from atoll.node_tls import NodesSettings
     from atoll.world import real_world
     from storage.data_folder import StorageFolder
     from storage.device.index_home import choose_parent

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from enum import IntEnum
 from typing import Any, NamedTuple
 
-from atoll.certificate_expiry import expiry_text
+from atoll.crypto.certificate_expiry import expiry_text
 from atoll.status import failover_view
 from storage.fleet.repair_status import repair_findings
 from storage.fleet.status import FILLING, UP, lag_text

@@ -3,7 +3,7 @@
 Format, version 1; integers are little-endian:
 
     header   magic "ATOLLKEY", version u16, log2 of scrypt's cost N u8, salt (16 bytes)
-    body     the msgpack of `Keys`, sealed by `atoll.sealer` and bound to the header
+    body     the msgpack of `Keys`, sealed by `atoll.crypto.sealer` and bound to the header
 
 The sealer's secret is derived from a passphrase with scrypt (RFC 7914; r = 8, p = 1).
 """
@@ -22,9 +22,9 @@ from blake3 import blake3
 from atoll.cluster import FILE_NAME as CLUSTER_FILE
 from atoll.cluster import FILE_SIZE_BYTES_MAX as CLUSTER_BYTES_MAX
 from atoll.cluster import Cluster, parse_cluster, read_cluster
+from atoll.crypto.sealer import Sealer, UnsealError
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError, RefusedError
-from atoll.sealer import Sealer, UnsealError
 from atoll.supervisor.node_list import read_nodes
 from atoll.world import Disk, FileTooLargeError, Random, World, read_file
 from storage.data_folder import StorageFolder

@@ -13,9 +13,9 @@ from typing import Any
 
 import trio
 
+from atoll.crypto.node_tls import NodesSettings, with_node_certificate
 from atoll.errors import OperatorError
 from atoll.features import require
-from atoll.node_tls import NodesSettings, with_node_certificate
 from atoll.together import together
 from atoll.world import DiskError
 from storage.device.folder import DeviceFolder

@@ -9,9 +9,9 @@ import trio
 
 from atoll.cluster import read_cluster
 from atoll.config import Config
+from atoll.crypto.node_tls import NodesSettings, with_node_certificate
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError, RefusedError
-from atoll.node_tls import NodesSettings, with_node_certificate
 from atoll.together import together
 from atoll.world import World
 from storage.data_folder import StorageFolder

@@ -16,8 +16,8 @@ from typing import Any, Final, NamedTuple
 
 from blake3 import blake3
 
-from atoll.cluster_secret import Secret
-from atoll.sealer import Sealer
+from atoll.crypto.cluster_secret import Secret
+from atoll.crypto.sealer import Sealer
 from storage.importer.source import SourceAddress
 from storage.model.container import ContainerRecord
 from storage.model.errors import ObjectMissingError, PreconditionFailedError, UnavailableError

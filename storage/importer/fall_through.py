@@ -11,7 +11,7 @@ from contextlib import nullcontext, suppress
 from functools import partial
 from typing import Final
 
-from atoll.cluster_secret import Secret
+from atoll.crypto.cluster_secret import Secret
 from storage.importer.copier import MD5, Copier
 from storage.importer.deletions import DeletionLog
 from storage.importer.fingerprints import is_untouched

@@ -14,8 +14,8 @@ from dataclasses import replace
 from hashlib import sha256
 from typing import Final, TypeVar
 
+from atoll.crypto.sealer import Sealer
 from atoll.errors import OperatorError
-from atoll.sealer import Sealer
 from atoll.world import wall_s
 from storage.auth.command_audit import CommandAudit, no_audit
 from storage.auth.keys import Keys

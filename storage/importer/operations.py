@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
 
-from atoll.cluster_secret import Secret
+from atoll.crypto.cluster_secret import Secret
 from atoll.errors import OperatorError
 from storage.auth.command_audit import CommandAudit, no_audit
 from storage.auth.keys import Keys

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from atoll.cluster_secret import Secret
+from atoll.crypto.cluster_secret import Secret
 from atoll.world import World
 from storage.importer.catalog import Catalog
 from storage.importer.s3_source import S3Source

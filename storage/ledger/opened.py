@@ -14,9 +14,9 @@ import trio
 
 from atoll.cluster import FILE_NAME as CLUSTER_FILE
 from atoll.cluster import Cluster, read_cluster
+from atoll.crypto.node_tls import NodesSettings, with_node_certificate
 from atoll.data_folder import DataFolder
 from atoll.errors import RefusedError
-from atoll.node_tls import NodesSettings, with_node_certificate
 from atoll.supervisor.lock import holder
 from atoll.supervisor.node_list import read_nodes
 from atoll.world import World

@@ -21,10 +21,10 @@ from typing import Protocol, runtime_checkable
 import trio
 
 from atoll.cluster import FILE_SIZE_BYTES_MAX, Cluster, parse_cluster, require_cluster
-from atoll.envelope import Recipient, seal_for
+from atoll.crypto.envelope import Recipient, seal_for
+from atoll.crypto.sealer import Sealer, UnsealError
 from atoll.errors import OperatorError
 from atoll.log import get_logger
-from atoll.sealer import Sealer, UnsealError
 from atoll.times import format_time
 from atoll.world import DiskError, Stream, World, wall_s
 from storage.node.join_token import ROTATING, Ticket, issue_ticket

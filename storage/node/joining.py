@@ -15,10 +15,10 @@ import trio
 
 from atoll.cluster import Cluster
 from atoll.config.settings import DEVICE_CLASSES
+from atoll.crypto.node_tls import NodesSettings, newcomer_tls
 from atoll.errors import OperatorError
 from atoll.feature_record import FeatureRecord
 from atoll.features import find_obstacle
-from atoll.node_tls import NodesSettings, newcomer_tls
 from atoll.world import World, wall_s
 from atoll.world.tls import TlsContext
 from ring import RingInputError

@@ -15,13 +15,13 @@ from typing import Any
 import trio
 
 from atoll.cluster import Cluster, update_cluster
+from atoll.crypto.envelope import Recipient, seal_for
+from atoll.crypto.master_secrets import activate_secret, add_secret, retire_secrets, revoke_keys
+from atoll.crypto.node_tls import renew_certificate
+from atoll.crypto.sealer import UnsealError
 from atoll.data_folder import DataFolder
-from atoll.envelope import Recipient, seal_for
 from atoll.errors import OperatorError
 from atoll.log import get_logger
-from atoll.master_secrets import activate_secret, add_secret, retire_secrets, revoke_keys
-from atoll.node_tls import renew_certificate
-from atoll.sealer import UnsealError
 from atoll.supervisor.answer import ask
 from atoll.supervisor.lock import holder
 from atoll.ticking import note_activity

@@ -13,7 +13,7 @@ from typing import Any, Final, cast
 
 import trio
 
-from atoll.certificates import Certificates
+from atoll.crypto.certificates import Certificates
 from atoll.gil import yielding
 from atoll.ticking import rest
 from atoll.world.real import discount_read_ahead

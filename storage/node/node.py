@@ -13,17 +13,17 @@ import trio
 
 import native
 from atoll.cluster import Cluster, require_cluster
-from atoll.cluster_secret import (
+from atoll.cluster_time import ClusterTime
+from atoll.config import Config, DeviceSettings, SupervisorSettings
+from atoll.crypto.cluster_secret import (
     ClusterSecret,
     Secret,
 )
-from atoll.cluster_time import ClusterTime
-from atoll.config import Config, DeviceSettings, SupervisorSettings
+from atoll.crypto.node_tls import NodesSettings, with_node_certificate
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError, RefusedError
 from atoll.feature_record import LocalRecord
 from atoll.log import get_logger
-from atoll.node_tls import NodesSettings, with_node_certificate
 from atoll.registry import MASTER_KEYS, load
 from atoll.supervisor import answer
 from atoll.ticking import rest

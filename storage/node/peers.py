@@ -11,7 +11,7 @@ from typing import Any
 import trio
 
 from atoll.cluster import Cluster
-from atoll.cluster_secret import (
+from atoll.crypto.cluster_secret import (
     Derived,
     Secret,
     Versions,

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 import trio
 
-from atoll.certificates import Certificates
+from atoll.crypto.certificates import Certificates
 from atoll.log import get_logger
 from atoll.ticking import rest
 from atoll.world import Stream, World

@@ -20,8 +20,8 @@ from typing import Any
 
 from atoll.cluster import Cluster, parse_cluster
 from atoll.config.cluster_settings import ClusterSettings, adopt_settings
+from atoll.crypto.master_secrets import current_version
 from atoll.errors import OperatorError
-from atoll.master_secrets import current_version
 
 _FIELDS = ("token_secret", "former_secrets", "staged_secret", "accepts_former")
 

@@ -13,6 +13,7 @@ import trio
 from atoll.aws.settings import AwsApiSettings
 from atoll.config import Config, MetricsSettings
 from atoll.control.addresses import url_of_dashboard
+from atoll.crypto.sealer import UnsealError
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError, RefusedError
 from atoll.http import App, Receive, Scope, Send
@@ -25,7 +26,6 @@ from atoll.oidc import load_providers
 from atoll.oidc.settings import OidcSettings
 from atoll.registry import USERS, load
 from atoll.roles import RoleContext
-from atoll.sealer import UnsealError
 from atoll.ticking import rest
 from atoll.world import World
 from atoll.world.shared_region import SharedRegion

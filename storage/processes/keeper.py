@@ -10,10 +10,10 @@ from functools import partial
 import trio
 
 from atoll.config import DeviceSettings
+from atoll.crypto.node_tls import keep_renewed
 from atoll.data_folder import DataFolder
 from atoll.freed_memory import share_one_heap
 from atoll.log import get_logger
-from atoll.node_tls import keep_renewed
 from atoll.roles import RoleContext
 from atoll.status import MEASURES
 from atoll.ticking import rest

@@ -6,11 +6,11 @@ from pathlib import Path
 from typing import Final
 
 from atoll.aws.routing import RELAY_HEADER, refuse_service, send_error, signed_service, vouch_for
-from atoll.certificates import trust_in
-from atoll.cluster_secret import Secret, versions_of
 from atoll.config import Config, ServerSettings
 from atoll.control.addresses import address_of_services
 from atoll.control.location import has_home, settle
+from atoll.crypto.certificates import trust_in
+from atoll.crypto.cluster_secret import Secret, versions_of
 from atoll.http import App, Receive, Scope, Send
 from atoll.http.admission import SHED
 from atoll.http.body import read_body

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from atoll.certificate_expiry import find_expiry, report_expiries
+from atoll.crypto.certificate_expiry import find_expiry, report_expiries
 from atoll.roles import RoleContext
 from storage.sites.site_duty import SiteDuty
 from storage.volume.offsite.duty import OffsiteDuty

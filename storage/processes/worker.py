@@ -20,6 +20,7 @@ from atoll.config import (
 )
 from atoll.control.addresses import DASHBOARD, local_services
 from atoll.control.location import has_home
+from atoll.crypto.node_tls import NodesSettings
 from atoll.data_folder import DataFolder
 from atoll.freed_memory import share_one_heap
 from atoll.hosting import host
@@ -29,7 +30,6 @@ from atoll.jobs.job import Site
 from atoll.jobs.serving import serve_jobs
 from atoll.large_pages import extend_heap
 from atoll.log import get_logger
-from atoll.node_tls import NodesSettings
 from atoll.roles import RoleContext
 from atoll.status import MEASURES, NOTES
 from atoll.ticking import is_idle

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, NoReturn
 
-from atoll.cluster_secret import (
+from atoll.crypto.cluster_secret import (
     Derived,
 )
 from atoll.world import Random

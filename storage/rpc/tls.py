@@ -5,8 +5,8 @@ from __future__ import annotations
 from functools import partial
 from typing import TypeAlias
 
-from atoll.certificates import Certificates
-from atoll.node_tls import NodesSettings
+from atoll.crypto.certificates import Certificates
+from atoll.crypto.node_tls import NodesSettings
 from atoll.world import Clock, Stream
 from atoll.world.real_network import SocketStream
 from atoll.world.tls import TlsContext

@@ -6,7 +6,7 @@ between members go on, with their transfers, and all others end when the old key
 
 from __future__ import annotations
 
-from atoll.cluster_secret import Derived
+from atoll.crypto.cluster_secret import Derived
 from storage.rpc.hello import CALLER, SERVER, is_proven, prove
 
 ANOTHER_KEY = "it has another cluster key"

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 from atoll.aws.principal import via_keys
 from atoll.aws.regions import Region
 from atoll.aws.signer import Credentials
-from atoll.cluster_secret import Secret
+from atoll.crypto.cluster_secret import Secret
 from atoll.failures import Failure, ForbiddenError, UnauthenticatedError
 from atoll.http import Scope
 from atoll.log import get_logger

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from atoll.crypto.master_secrets import MasterSecrets
 from atoll.log import get_logger
-from atoll.master_secrets import MasterSecrets
 from atoll.world import DiskError
 from storage.importer.fall_through import FallThrough
 from storage.node.running import Running

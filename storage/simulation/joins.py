@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import trio
 
+from atoll.crypto.node_tls import NodesSettings
 from atoll.feature_record import extend_record
-from atoll.node_tls import NodesSettings
 from atoll.world import World
 from atoll.world.simulated import InlineThreads
 from storage.node.founding import NewNode, settle_in

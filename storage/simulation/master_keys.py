@@ -7,8 +7,8 @@ from functools import partial
 
 import trio
 
+from atoll.crypto.master_secrets import REREAD_S
 from atoll.errors import OperatorError
-from atoll.master_secrets import REREAD_S
 from storage.administration.rotation import Rotation
 from storage.node.running import Running
 from storage.simulation.activity import RunContext

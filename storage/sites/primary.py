@@ -9,10 +9,10 @@ from typing import Any, Final
 import msgpack
 from blake3 import blake3
 
+from atoll.crypto.sealer import NONCE_BYTES, UnsealError
 from atoll.http import Receive, Scope, Send
 from atoll.http.admission import SHED
 from atoll.http.body import read_body
-from atoll.sealer import NONCE_BYTES, UnsealError
 from storage.model.errors import StoreError, StoreFullError
 from storage.model.features import SITE_MARKS
 from storage.model.sites import Subject, is_selected

@@ -12,9 +12,9 @@ from typing import Any, Final, NamedTuple, Protocol
 import msgpack
 
 from atoll.aws.s3_client import trusting
+from atoll.crypto.sealer import NONCE_BYTES, Sealer, UnsealError
 from atoll.http.client import HttpFailedError
 from atoll.http.pool import HttpPool
-from atoll.sealer import NONCE_BYTES, Sealer, UnsealError
 from atoll.world import World, wall_ms
 from storage.importer.source import CONNECTIONS_MAX, SourceDownError, SourceError, error_for
 from storage.model.errors import ObjectMissingError

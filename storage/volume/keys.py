@@ -12,7 +12,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from atoll.master_secrets import MasterSecrets
+from atoll.crypto.master_secrets import MasterSecrets
 from atoll.world import Random, World
 from native.volume_cipher import KEY_BYTES, VolumeCipher
 from storage.model.errors import PayloadLostError, UnavailableError

@@ -11,10 +11,10 @@ import trio
 
 from atoll.cluster import read_cluster, require_cluster
 from atoll.config import DeviceSettings
+from atoll.crypto.master_secrets import MasterSecrets
 from atoll.errors import RefusedError
 from atoll.feature_record import FeatureRecord, LocalRecord, extend_record
 from atoll.log import get_logger
-from atoll.master_secrets import MasterSecrets
 from atoll.roles import RoleContext
 from atoll.status import MEASURES
 from atoll.ticking import rest

@@ -8,10 +8,10 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from atoll import certificate_expiry
-from atoll.authority import CURVE, Authority
-from atoll.certificate_expiry import ExpiryWatch, expiry_text, find_expiry
 from atoll.config import Config
+from atoll.crypto import certificate_expiry
+from atoll.crypto.authority import CURVE, Authority
+from atoll.crypto.certificate_expiry import ExpiryWatch, expiry_text, find_expiry
 from atoll.data_folder import DataFolder
 from atoll.metrics import Metrics
 from atoll.metrics.table import CERTIFICATE_EXPIRING, CERTIFICATE_EXPIRY

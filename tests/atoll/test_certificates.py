@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import trustme
 
-from atoll.certificates import LOOK_INTERVAL_S, Certificates, load_chain
+from atoll.crypto.certificates import LOOK_INTERVAL_S, Certificates, load_chain
 from atoll.errors import RefusedError
 
 AUTHORITY = trustme.CA()

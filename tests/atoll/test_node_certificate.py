@@ -11,15 +11,15 @@ from cryptography.hazmat.primitives import serialization
 
 from atoll.cluster import Cluster, create_cluster, write_cluster
 from atoll.config import Config
-from atoll.errors import ConfigError
-from atoll.node_certificate import LIFETIME, RENEW_BEFORE, authority_of, renew
-from atoll.node_tls import (
+from atoll.crypto.node_certificate import LIFETIME, RENEW_BEFORE, authority_of, renew
+from atoll.crypto.node_tls import (
     RENEWAL_INTERVAL_S,
     NodesSettings,
     keep_renewed,
     newcomer_tls,
     with_node_certificate,
 )
+from atoll.errors import ConfigError
 from atoll.world import DiskFullError, real_world
 from atoll.world.real import SystemClock
 

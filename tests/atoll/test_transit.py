@@ -6,9 +6,9 @@ from dataclasses import replace
 import pytest
 import trio
 
-from atoll import transit as transit_module
 from atoll.cluster import create_cluster, write_cluster
-from atoll.transit import Transit, TransitSettings
+from atoll.crypto import transit as transit_module
+from atoll.crypto.transit import Transit, TransitSettings
 from atoll.world import real_world
 from tests.atoll.transit_server import DAY_S, PERIODIC, transit_server
 

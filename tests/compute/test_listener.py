@@ -6,7 +6,7 @@ import pytest
 import trio
 import trustme
 
-from atoll.node_tls import NodesSettings
+from atoll.crypto.node_tls import NodesSettings
 from atoll.world import real_world
 from compute.agent.listener import HostListener, connect_to_host
 

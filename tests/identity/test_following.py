@@ -8,8 +8,8 @@ import pytest
 
 from atoll.config import load_config
 from atoll.control.epoch import renew
+from atoll.crypto.sealer import Sealer, UnsealError
 from atoll.registry import load_registry
-from atoll.sealer import Sealer, UnsealError
 from atoll.sql import DatabaseSettings
 from atoll.world import real_world
 from identity.roster.entries import SECRETS_CONTEXT, EntryKind

@@ -1,7 +1,7 @@
 """What identity replaces when the cluster's secret is retired."""
 
-from atoll import cluster_secret
-from atoll.cluster_secret import Versions
+from atoll.crypto import cluster_secret
+from atoll.crypto.cluster_secret import Versions
 from identity.bootstrap import first_passwords
 from identity.service.key_rotation import KeyRotation
 from identity.service.operators import restore_admin

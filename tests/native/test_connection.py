@@ -1,4 +1,4 @@
-"""Native TLS works with Python's, and refuses the peers that `atoll.node_tls` refuses."""
+"""Native TLS works with Python's, and refuses the peers that `atoll.crypto.node_tls` refuses."""
 
 import random
 import socket
@@ -10,7 +10,7 @@ import pytest
 import trio
 import trustme
 
-from atoll.certificates import memory_file
+from atoll.crypto.certificates import memory_file
 from atoll.world.real import SocketStream
 from atoll.world.tls import secure
 from native.connection import NativeStream, NativeTls

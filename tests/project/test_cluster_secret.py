@@ -6,7 +6,7 @@ from tests.project.source_tree import LAYERS, ROOT
 
 READERS = {
     "atoll/cluster.py",
-    "atoll/cluster_secret.py",
+    "atoll/crypto/cluster_secret.py",
     "storage/fleet/key_rotation.py",
     "storage/node/join_token.py",
     "storage/node/joining.py",
@@ -21,4 +21,4 @@ def test_keys_follow_rotations():
     paths = (path for layer in LAYERS for path in (ROOT / layer).rglob("*.py"))
     direct = re.compile(r"\.token_secret\b|\bsecret_of\([\w.]+, ")
     readers = {str(path.relative_to(ROOT)) for path in paths if direct.search(path.read_text())}
-    assert readers == READERS, "use node.secret, or atoll.cluster_secret.ClusterSecret"
+    assert readers == READERS, "use node.secret, or atoll.crypto.cluster_secret.ClusterSecret"

@@ -17,8 +17,8 @@ import trio
 
 from atoll.aws.signer import Signer
 from atoll.cluster import read_cluster
-from atoll.cluster_secret import ClusterSecret
 from atoll.control.gateway import Gateway
+from atoll.crypto.cluster_secret import ClusterSecret
 from atoll.http import serve
 from atoll.registry import SERVICES, load
 from atoll.world import real_world

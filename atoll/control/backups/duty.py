@@ -9,11 +9,11 @@ from pathlib import Path
 import trio
 
 from atoll.bus import BusSettings
-from atoll.cluster_secret import ClusterSecret
 from atoll.control.backups.repository import Repository
 from atoll.control.chassis import Chassis
 from atoll.control.commit_log import ActiveLog
 from atoll.control.location import SERVICE, Home, LocationRecords, write_home
+from atoll.crypto.cluster_secret import ClusterSecret
 from atoll.data_folder import DataFolder
 from atoll.failures import ConflictError
 from atoll.log import get_logger

@@ -14,9 +14,9 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 
+from atoll.crypto.sealer import Sealer
 from atoll.failures import NotFoundError
 from atoll.object_store import Account, ConditionError, StoredObject, once, read_whole
-from atoll.sealer import Sealer
 from atoll.world import World, wall_ms
 from atoll.zstd import zstd
 

@@ -22,13 +22,13 @@ from pathlib import Path
 import trio
 from blake3 import blake3
 
-from atoll.cluster_secret import Secret, versions_of
 from atoll.control.backups.latest import LatestFiles
 from atoll.control.backups.retention import superfluous
 from atoll.control.location import HOMES
+from atoll.crypto.cluster_secret import Secret, versions_of
+from atoll.crypto.sealer import Sealer
 from atoll.failures import NotFoundError
 from atoll.object_store import Account, ConditionError, StoredObject, once, read_whole
-from atoll.sealer import Sealer
 from atoll.world import File, World, wall_ms
 
 PIECE_SIZE_BYTES = 256 * 1024

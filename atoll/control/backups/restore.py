@@ -20,7 +20,6 @@ from pathlib import Path
 
 import trio
 
-from atoll.cluster_secret import ClusterSecret
 from atoll.config import Config
 from atoll.control.backups.merging import format_report, merge_tables
 from atoll.control.backups.newest import clear, fetch_newest
@@ -40,12 +39,13 @@ from atoll.control.location import (
     uses_lease,
     write_home,
 )
+from atoll.crypto.cluster_secret import ClusterSecret
+from atoll.crypto.sealer import UnsealError
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError
 from atoll.failures import Failure
 from atoll.object_store import ObjectStore
 from atoll.registry import SERVICES, load
-from atoll.sealer import UnsealError
 from atoll.sql import DatabaseError, DatabaseSettings
 from atoll.sql.opening import FOLDER
 from atoll.supervisor.answer import ask

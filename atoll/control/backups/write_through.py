@@ -14,11 +14,11 @@ from pathlib import Path
 import trio
 from blake3 import blake3
 
-from atoll.cluster_secret import ClusterSecret
 from atoll.config import Config
 from atoll.control.backups.repository import Repository
 from atoll.control.commit_log.lineage import read_lineage
 from atoll.control.location import SERVICE
+from atoll.crypto.cluster_secret import ClusterSecret
 from atoll.failures import Failure, UnavailableError
 from atoll.object_store import ObjectStore
 from atoll.sql import DatabaseSettings

@@ -15,8 +15,8 @@ from typing import NamedTuple
 import msgpack
 
 from atoll.control.commit_log.errors import DamagedLogError
+from atoll.crypto.sealer import Sealer, UnsealError
 from atoll.errors import RefusedError
-from atoll.sealer import Sealer, UnsealError
 from atoll.sql.changes import LogPosition, SqlStatement
 
 SLOTS = 16_384

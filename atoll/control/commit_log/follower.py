@@ -17,10 +17,10 @@ from atoll.control.commit_log.errors import (
 )
 from atoll.control.commit_log.lineage import read_lineage
 from atoll.control.commit_log.slots import LogSlots
+from atoll.crypto.sealer import UnsealError
 from atoll.data_folder import DataFolder
 from atoll.failures import NotFoundError, UnavailableError
 from atoll.log import get_logger
-from atoll.sealer import UnsealError
 from atoll.sql import DatabaseError
 from atoll.sql.changes import LogPosition, SqlStatement, apply_changes
 from atoll.sql.journal import find_incomplete_file, read_mark, write_mark

@@ -11,7 +11,6 @@ from pathlib import Path
 
 import trio
 
-from atoll.cluster_secret import ClusterSecret
 from atoll.config import Config
 from atoll.control.backups.repository import Repository, time_of
 from atoll.control.commit_log.active import ActiveLog
@@ -23,6 +22,7 @@ from atoll.control.commit_log.salvage import LogSalvage
 from atoll.control.commit_log.slots import LogSlots
 from atoll.control.commit_log.writer import LogWriter
 from atoll.control.location import SERVICE, read_node
+from atoll.crypto.cluster_secret import ClusterSecret
 from atoll.failures import UnavailableError
 from atoll.log import get_logger
 from atoll.object_store import ObjectStore

@@ -12,13 +12,13 @@ from functools import partial
 
 import trio
 
-from atoll.cluster_secret import Secret
 from atoll.control.commit_log.entry import CONTEXT, SLOTS, LogEntry, decode, encode
 from atoll.control.commit_log.errors import DamagedLogError, FencedError, TrimmedError
+from atoll.crypto.cluster_secret import Secret
+from atoll.crypto.sealer import Sealer
 from atoll.failures import NotFoundError, UnavailableError
 from atoll.log import get_logger
 from atoll.object_store import Account, ConditionError, StoredObject, once, read_whole
-from atoll.sealer import Sealer
 from atoll.together import together
 from atoll.world import World
 

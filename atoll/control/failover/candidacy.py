@@ -9,12 +9,12 @@ from typing import Final
 
 import trio
 
-from atoll.cluster_secret import ClusterSecret
 from atoll.control.backups.repository import Repository
 from atoll.control.commit_log import CommitLog
 from atoll.control.commit_log.lineage import read_lineage
 from atoll.control.failover.lease import VERSION, Lease, Watch
 from atoll.control.location import HERE, SERVICE, LocationRecords, Node, read_home
+from atoll.crypto.cluster_secret import ClusterSecret
 from atoll.errors import OperatorError
 from atoll.failures import Failure
 from atoll.object_store import ObjectStore

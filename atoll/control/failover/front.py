@@ -24,17 +24,17 @@ from atoll.bus.entrance import ACCEPT_BACK_OFF_S, CONNECTIONS_MAX, LISTENER_SHUT
 from atoll.bus.handshake import HANDSHAKE_S, receive_step, send_step, welcome
 from atoll.bus.hub import Hub
 from atoll.catalog import NodeUrls
-from atoll.cluster_secret import ClusterSecret
 from atoll.config import ServerSettings
 from atoll.control.agents import ROOT
 from atoll.control.failover.splice import LINGER_S, End, splice
 from atoll.control.failover.uplink import NODE_ROLE, Client, Presence, Uplink, refuse_request
 from atoll.control.tls import terminate
+from atoll.crypto.cluster_secret import ClusterSecret
+from atoll.crypto.node_tls import NodesSettings
 from atoll.data_folder import DataFolder
 from atoll.guest_access import client_address
 from atoll.http import Arrival, Limits
 from atoll.log import get_logger
-from atoll.node_tls import NodesSettings
 from atoll.registry import AGENTS
 from atoll.roles import RoleContext
 from atoll.world.real import SocketListener, SocketStream

@@ -10,7 +10,6 @@ from typing import Final
 import trio
 
 from atoll.bus.credentials import issue
-from atoll.cluster_secret import ClusterSecret, Derived
 from atoll.config import ServerSettings
 from atoll.control.addresses import origin_of, url_of_services
 from atoll.control.failover.election import Election
@@ -19,6 +18,8 @@ from atoll.control.failover.lease import Lease
 from atoll.control.failover.uplink import NODE_ROLE, Presence, Uplink
 from atoll.control.location import SERVICE, Node, name_of, read_node
 from atoll.control.settings import ControlSettings
+from atoll.crypto.cluster_secret import ClusterSecret, Derived
+from atoll.crypto.node_tls import NodesSettings
 from atoll.errors import RefusedError
 from atoll.failures import Failure
 from atoll.metrics.table import (
@@ -27,7 +28,6 @@ from atoll.metrics.table import (
     CONTROL_STANDBYS,
     CONTROL_UNREACHABLE,
 )
-from atoll.node_tls import NodesSettings
 from atoll.object_store import ObjectStore, StoreDeclaration
 from atoll.registry import load, load_registry
 from atoll.roles import RoleContext

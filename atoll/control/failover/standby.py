@@ -13,7 +13,6 @@ import trio
 from atoll.bus import BusSettings
 from atoll.bus.hub import Hub
 from atoll.bus.memory import MemoryBus
-from atoll.cluster_secret import ClusterSecret
 from atoll.control.addresses import url_of_services
 from atoll.control.chassis import Standby
 from atoll.control.commit_log import FencedError, NotReadyError
@@ -25,6 +24,7 @@ from atoll.control.failover.node import ClusterNode, open_node
 from atoll.control.location import SERVICE, Home, LocationRecords, bus_address
 from atoll.control.observer import Observer, clear_duties
 from atoll.control.serving import Running, load_services, open_running
+from atoll.crypto.cluster_secret import ClusterSecret
 from atoll.errors import OperatorError
 from atoll.failures import Failure
 from atoll.http import App, Arrival, Receive, Scope, Send

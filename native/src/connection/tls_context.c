@@ -1,4 +1,4 @@
-/* The TLS policy of native connections. Keep it as strict as atoll/node_tls.py. */
+/* The TLS policy of native connections. Keep it as strict as atoll/crypto/node_tls.py. */
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 

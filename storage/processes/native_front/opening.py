@@ -8,10 +8,10 @@ import trio
 
 from atoll.access_log import SLOW_S, AccessLog
 from atoll.config import LogSettings, ServerSettings
+from atoll.crypto.node_tls import NodesSettings
 from atoll.http.transport import Secure
 from atoll.log import get_logger
 from atoll.metrics.table import LATENCY_BOUNDS_S
-from atoll.node_tls import NodesSettings
 from atoll.roles import RoleContext
 from native.front import Front, Outcome, Tally, header_lines
 from native.https import Https

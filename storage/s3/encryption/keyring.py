@@ -24,8 +24,8 @@ from typing import Any, NamedTuple
 
 from blake3 import blake3
 
+from atoll.crypto.master_secrets import MasterSecrets
 from atoll.errors import OperatorError
-from atoll.master_secrets import MasterSecrets
 from atoll.text_files import parse_toml
 from atoll.world import FileTooLargeError, World, read_file
 from storage.model.errors import SealedError, UnavailableError

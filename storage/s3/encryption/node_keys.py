@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from atoll.config import Config
-from atoll.master_secrets import MasterSecrets
+from atoll.crypto.master_secrets import MasterSecrets
 from atoll.world import World
 from storage.model.container import ContainerRecord
 from storage.proxy.engine import Attributes, Body

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple, Protocol, TypeVar
 
 from atoll.aws.xml import Content
+from atoll.crypto.sealer import Sealer
 from atoll.http.asgi import Scope
-from atoll.sealer import Sealer
 from atoll.world import Random
 from storage.auth.key_usage import KeyUse
 from storage.auth.keys import AccessKey

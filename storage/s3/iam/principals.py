@@ -12,8 +12,8 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Final
 
-from atoll.cluster_secret import Derived, Secret
-from atoll.sealer import Sealer
+from atoll.crypto.cluster_secret import Derived, Secret
+from atoll.crypto.sealer import Sealer
 from atoll.world import Random, World, wall_s
 from storage.auth.authenticator import Identity
 from storage.auth.keys import AccessKey, Keys, TokenExpiredError

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Final, NamedTuple, TypeAlias
 
 from atoll.aws.xml import Content
-from atoll.cluster_secret import Derived
+from atoll.crypto.cluster_secret import Derived
 from atoll.oidc import Providers
 from storage.auth.keys import AccessKey
 from storage.auth.suspensions import NO_SUSPENSIONS, Suspensions

@@ -21,7 +21,7 @@ from typing import Final, NamedTuple
 import msgpack
 from blake3 import blake3
 
-from atoll.sealer import Sealer, UnsealError
+from atoll.crypto.sealer import Sealer, UnsealError
 from atoll.world import Random
 from storage.auth.keys import SECRET_KEY_RANDOM_BYTES
 from storage.s3.iam.names import SESSION_KEY_ID, new_id

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from atoll.cluster_secret import Secret
-from atoll.sealer import Sealer
+from atoll.crypto.cluster_secret import Secret
+from atoll.crypto.sealer import Sealer
 from storage.model.features import SITES
 from storage.node.documents import ATTEMPTS_MAX, ClusterDocument
 from storage.proxy.engine import Engine

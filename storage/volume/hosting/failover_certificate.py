@@ -16,9 +16,9 @@ from typing import Final
 from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from atoll.authority import Authority
-from atoll.cluster_secret import Versions
-from atoll.node_certificate import ALWAYS, CLOCK_SKEW, FILE_SIZE_BYTES_MAX, derive_key
+from atoll.crypto.authority import Authority
+from atoll.crypto.cluster_secret import Versions
+from atoll.crypto.node_certificate import ALWAYS, CLOCK_SKEW, FILE_SIZE_BYTES_MAX, derive_key
 from atoll.world import Disk, FileTooLargeError, World, read_file, wall_s
 from storage.volume.hosting.tcp import VALIDITY
 

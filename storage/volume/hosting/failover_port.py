@@ -13,8 +13,8 @@ from urllib.parse import quote
 import trio
 from typing_extensions import Buffer
 
-from atoll.certificates import memory_file
-from atoll.cluster_secret import REREAD_S, Versions, versions_of
+from atoll.crypto.certificates import memory_file
+from atoll.crypto.cluster_secret import REREAD_S, Versions, versions_of
 from atoll.log import get_logger
 from atoll.ticking import rest
 from atoll.world import DiskError

@@ -15,11 +15,11 @@ from weakref import WeakSet
 import trio
 from typing_extensions import Buffer
 
-from atoll.cluster_secret import (
+from atoll.crypto.cluster_secret import (
     watch_retirements,
 )
+from atoll.crypto.node_tls import NodesSettings
 from atoll.log import get_logger
-from atoll.node_tls import NodesSettings
 from atoll.ticking import note_activity, rest
 from atoll.world import Listener, Stream, World
 from atoll.world.real import SocketStream

@@ -10,11 +10,11 @@ from typing import Final
 import trio
 
 from atoll.config import DeviceSettings, MetricsSettings, ProcessSettings
+from atoll.crypto.node_tls import NodesSettings
 from atoll.large_pages import extend_heap
 from atoll.log import get_logger
 from atoll.metrics import Metrics
 from atoll.metrics.location import metrics_folder
-from atoll.node_tls import NodesSettings
 from atoll.roles import RoleContext
 from atoll.status import MEASURES
 from atoll.supervisor.answer import Answer

@@ -7,8 +7,8 @@ from typing import Final
 
 from blake3 import blake3
 
+from atoll.crypto.sealer import Sealer, UnsealError
 from atoll.errors import OperatorError
-from atoll.sealer import Sealer, UnsealError
 from atoll.world import Random
 from storage.volume.errors import DamagedError, MissingKeyError
 from storage.volume.keys import DataKeys

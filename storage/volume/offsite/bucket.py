@@ -13,7 +13,7 @@ from typing import Final
 from blake3 import blake3
 
 from atoll.aws.s3_client import S3Client, S3Endpoint
-from atoll.sealer import Sealer, UnsealError
+from atoll.crypto.sealer import Sealer, UnsealError
 from atoll.world import World
 from atoll.zstd import zstd
 from storage.volume.errors import DamagedError

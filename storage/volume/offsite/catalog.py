@@ -7,8 +7,8 @@ from contextlib import aclosing, asynccontextmanager
 from dataclasses import replace
 from typing import Final
 
-from atoll.cluster_secret import Secret
-from atoll.sealer import Sealer, UnsealError
+from atoll.crypto.cluster_secret import Secret
+from atoll.crypto.sealer import Sealer, UnsealError
 from atoll.world import World, wall_s
 from storage.model.features import BACKUP_PATCHES
 from storage.model.reserved import VOLUMES

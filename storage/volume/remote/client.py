@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 
 from pydantic import TypeAdapter
 
-from atoll.certificates import load_authority
+from atoll.crypto.certificates import load_authority
 from atoll.errors import OperatorError
 from atoll.http.client import HttpAnswer, HttpClient, HttpFailedError, HttpUnreachableError
 from atoll.secret_input import read_secret

@@ -22,7 +22,7 @@ from atoll.bus.credentials import issue
 from atoll.bus.hub import Hub
 from atoll.bus.memory import MemoryBus
 from atoll.bus.remote import HubAddress, RemoteBus
-from atoll.node_tls import client_tls, server_tls
+from atoll.crypto.node_tls import client_tls, server_tls
 from atoll.world import real_world
 from atoll.world.real import SocketListener
 

@@ -14,9 +14,9 @@ from atoll.control.backups.duty import BackupDuty
 from atoll.control.backups.repository import COPIES, PIECE_SIZE_BYTES, PIECES, Repository
 from atoll.control.backups.retention import DAY_S, HOUR_S, superfluous
 from atoll.control.location import Home, LocationRecords
+from atoll.crypto.sealer import UnsealError
 from atoll.failures import ConflictError, NotFoundError
 from atoll.object_store import OpenObject, StoredObject
-from atoll.sealer import UnsealError
 from atoll.sql.snapshot import fingerprint, take_snapshot
 from atoll.world import real_world
 

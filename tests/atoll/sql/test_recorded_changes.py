@@ -15,8 +15,8 @@ from atoll.control.commit_log.entry import (
     encode,
     pack_statements,
 )
+from atoll.crypto.sealer import Sealer
 from atoll.errors import RefusedError
-from atoll.sealer import Sealer
 from atoll.sql import DatabaseError
 from atoll.sql.changes import LogPosition, RowRecorder, SqlStatement, apply_changes
 from atoll.sql.journal import MARK_NAME, read_mark

@@ -6,14 +6,14 @@ from random import Random
 import pytest
 
 from atoll.cluster import create_cluster
-from atoll.errors import OperatorError
-from atoll.master_secrets import (
+from atoll.crypto.master_secrets import (
     activate_secret,
     add_secret,
     current_version,
     retire_secrets,
     revoke_keys,
 )
+from atoll.errors import OperatorError
 from atoll.world import real_world
 
 CLUSTER = create_cluster(real_world())

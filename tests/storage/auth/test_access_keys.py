@@ -93,7 +93,7 @@ async def test_no_secret_lies_open_in_the_store(memory: MemoryStore) -> None:
 
 
 async def test_a_secret_is_bound_to_its_key_and_the_cluster(memory: MemoryStore) -> None:
-    from atoll.sealer import UnsealError
+    from atoll.crypto.sealer import UnsealError
 
     made = await make(memory).create("demo:member")
     with pytest.raises(UnsealError):

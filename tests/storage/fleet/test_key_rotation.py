@@ -21,10 +21,10 @@ from atoll.cluster import (
     secret_of,
     update_cluster,
 )
-from atoll.cluster_secret import Derived, Versions
+from atoll.crypto.cluster_secret import Derived, Versions
+from atoll.crypto.master_secrets import activate_secret, add_secret, retire_secrets
+from atoll.crypto.sealer import Sealer, UnsealError
 from atoll.errors import OperatorError
-from atoll.master_secrets import activate_secret, add_secret, retire_secrets
-from atoll.sealer import Sealer, UnsealError
 from atoll.world.simulated import simulated_world
 from storage.fleet import key_rotation
 from storage.node.key_delivery import ROTATION, delivery_handlers, send_edit

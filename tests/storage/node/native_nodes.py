@@ -11,8 +11,8 @@ from unittest.mock import patch
 import trio
 
 from atoll.config import load_config
+from atoll.crypto.node_tls import NodesSettings, with_node_certificate
 from atoll.data_folder import DataFolder
-from atoll.node_tls import NodesSettings, with_node_certificate
 from atoll.roles import RoleContext
 from atoll.world import real_world
 from native._kernels import ffi, lib

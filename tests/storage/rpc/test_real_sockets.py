@@ -14,7 +14,7 @@ import trio
 import trustme
 from trio.testing import wait_all_tasks_blocked
 
-from atoll.node_tls import client_tls, server_tls
+from atoll.crypto.node_tls import client_tls, server_tls
 from atoll.world import real_world
 from atoll.world.real import SocketStream
 from atoll.world.simulated import simulated_world

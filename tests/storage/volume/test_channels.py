@@ -8,8 +8,8 @@ import pytest
 import trio
 import trustme
 
-from atoll import cluster_secret
-from atoll.node_tls import NodesSettings
+from atoll.crypto import cluster_secret
+from atoll.crypto.node_tls import NodesSettings
 from atoll.world import real_world
 from atoll.world.real import SocketStream
 from storage.model.features import NAMES, VOLUME_CHANNELS

@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 from urllib.parse import parse_qsl
 
-from atoll.certificates import FileState, file_state
 from atoll.config import Config, SupervisorSettings
+from atoll.crypto.certificates import FileState, file_state
 from atoll.data_folder import DataFolder
 from atoll.metrics import Metrics
 from atoll.metrics.table import CERTIFICATE_EXPIRING, CERTIFICATE_EXPIRY

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from atoll.sealer import UnsealError
+from atoll.crypto.sealer import UnsealError
 from atoll.world import Random
 
 if TYPE_CHECKING:  # cryptography is slow to import

@@ -18,9 +18,9 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from atoll.authority import CURVE, Authority
 from atoll.cluster import Cluster
-from atoll.cluster_secret import (
+from atoll.crypto.authority import CURVE, Authority
+from atoll.crypto.cluster_secret import (
     Versions,
 )
 from atoll.log import get_logger

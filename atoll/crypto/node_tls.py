@@ -3,7 +3,7 @@
 Names in certificates are not checked, because a node is reached by whatever address the rings have.
 The handshake inside the TLS connection checks the cluster and the node id instead. So the authority
 must sign certificates only for nodes of the cluster. It is the operator's, or the one of
-`atoll.node_certificate`.
+`atoll.crypto.node_certificate`.
 """
 
 from __future__ import annotations
@@ -14,10 +14,10 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from atoll.certificates import Certificates, load_authority, load_chain, memory_file
 from atoll.cluster import Cluster, read_cluster
 from atoll.config import Config
 from atoll.config.setting import setting
+from atoll.crypto.certificates import Certificates, load_authority, load_chain, memory_file
 from atoll.data_folder import DataFolder
 from atoll.errors import RefusedError
 from atoll.log import get_logger
@@ -112,7 +112,7 @@ def with_node_certificate(config: Config, data: Path, world: World) -> Config:
 
 def renew_certificate(data: Path, world: World) -> None:
     """Bring the node's certificate up to date. Blocks; raises as `with_node_certificate` does."""
-    from atoll.node_certificate import renew  # cryptography is slow to import
+    from atoll.crypto.node_certificate import renew  # cryptography is slow to import
 
     used = None  # a rotation may overtake us, and its certificate must not stay overwritten
     while (cluster := read_cluster(world.disk, data)) and cluster != used:
@@ -140,7 +140,7 @@ def newcomer_tls(settings: NodesSettings, cluster: Cluster, world: World) -> Tls
     """Return the context with which a node asks to join; it has no data folder yet."""
     if not settings.needs_certificate(cluster):
         return settings.client(world.clock)
-    from atoll.node_certificate import issue
+    from atoll.crypto.node_certificate import issue
 
     with memory_file(issue(cluster, world)) as path:
         return client_tls(path, path, path)

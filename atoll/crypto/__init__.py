@@ -1,0 +1,1 @@
+"""Keys and certificates: the cluster's secrets, encryption of small values, and TLS."""
