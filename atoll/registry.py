@@ -252,11 +252,14 @@ COMMANDS: Mapping[str, tuple[str, str]] = MappingProxyType(
             "Reread users, keys and rules, and reopen the log files.",
         ),
         "status": (
-            "storage.status_cli:status",
+            "storage.fleet.status_cli:status",
             "Show health, capacity, nodes, guests and addresses.",
         ),
         "logs": ("atoll.logs.cli:logs", "Show or follow the log of all processes of this node."),
-        "health": ("storage.health_cli:health", "Check the cluster's health, and list problems."),
+        "health": (
+            "storage.administration.health_cli:health",
+            "Check the cluster's health, and list problems.",
+        ),
         "top": (
             "storage.fleet.top_cli:top",
             "Show rates, errors and latency by operation, bucket, node and device.",
@@ -278,7 +281,7 @@ COMMANDS: Mapping[str, tuple[str, str]] = MappingProxyType(
             "Let nodes join a cluster, leave it, or start at boot.",
         ),
         "device": (
-            "storage.salvage_cli:device_group",
+            "storage.administration.salvage_cli:device_group",
             "List, add, drain, replace and reweight devices of a running cluster.",
         ),
         "container": (
@@ -303,10 +306,13 @@ COMMANDS: Mapping[str, tuple[str, str]] = MappingProxyType(
             "Create, list, check and delete access keys for S3.",
         ),
         "durability": (
-            "storage.durability_cli:durability",
+            "storage.administration.durability_cli:durability",
             "Show how many failures the data survives.",
         ),
-        "fsck": ("storage.durability_cli:fsck", "Count all copies on the devices themselves."),
+        "fsck": (
+            "storage.administration.durability_cli:fsck",
+            "Count all copies on the devices themselves.",
+        ),
         "identity": (
             "identity.cli:identity_group",
             "Manage users, projects and token keys.",
@@ -324,7 +330,10 @@ COMMANDS: Mapping[str, tuple[str, str]] = MappingProxyType(
             "storage.sites.replication_cli:replication_group",
             "Add targets of bucket replication; compare and repair both sides.",
         ),
-        "keeper": ("storage.durability_cli:keeper_group", "Pause and resume background work."),
+        "keeper": (
+            "storage.administration.durability_cli:keeper_group",
+            "Pause and resume background work.",
+        ),
         "meter": (
             "metering.cli:meter_group",
             "Show and verify projects' usage and costs.",

@@ -18,7 +18,7 @@ from atoll.registry import REGISTRY_MODULE
 from atoll.supervisor.lock import holder
 from atoll.up.screen import fetch_screen
 from atoll.world import World, real_world
-from storage import health_cli
+from storage.administration import health_cli
 from storage.data_folder import StorageFolder
 from storage.fleet import redundancy
 from storage.fleet.key_backup import backup_warning

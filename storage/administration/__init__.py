@@ -1,1 +1,1 @@
-"""Commands that act on all nodes: settings, rolling restarts, and master keys."""
+"""Commands that span all nodes, or both objects and volumes: health, recovery, settings, keys."""

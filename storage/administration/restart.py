@@ -14,9 +14,9 @@ from atoll.errors import OperatorError
 from atoll.status import failover_view
 from atoll.world import World, real_world
 from storage.administration.calls import call, call_each, node_names
+from storage.administration.health_cli import examine
 from storage.fleet.health import Reason, Severity
 from storage.fleet.status_query import look_at_fleet
-from storage.health_cli import examine
 from storage.model.features import ADMINISTRATION
 from storage.node.running import Running, find_node, read_config, run_on_cloud
 

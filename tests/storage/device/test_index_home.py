@@ -12,6 +12,7 @@ from atoll.cluster import read_cluster
 from atoll.errors import OperatorError, RefusedError
 from atoll.feature_record import activate_all
 from atoll.world import DiskError, FileFeature
+from storage.administration.salvage_cli import device_group
 from storage.device.folder import LOOKS_FAILED_MAX, DeviceFolder, FolderWatch
 from storage.device.memory_index import MemoryIndex
 from storage.fleet.devices import format_device
@@ -20,7 +21,6 @@ from storage.model.index import IndexFailedError
 from storage.node.running import read_config
 from storage.preflight import conditions
 from storage.processes.bootstrap import prepare
-from storage.salvage_cli import device_group
 from storage.writer import process
 from storage.writer.writer import Writer
 from tests.storage.salvage.test_salvage import BODIES, WORLD, damaged_device, empty_device, readable

@@ -8,6 +8,7 @@ import trio
 from click.testing import CliRunner
 
 from atoll.data_folder import DataFolder
+from storage.administration.health_cli import health
 from storage.fleet.health import (
     Severity,
     check_copies,
@@ -17,7 +18,6 @@ from storage.fleet.health import (
     verdict,
 )
 from storage.fleet.status import fleet_status
-from storage.health_cli import health
 from storage.ledger.copy_count import CopyCounts, OpenSegmentCounts
 from storage.placement.rings_file import Stage
 from tests.storage.fleet.fleet_samples import address, first_rings

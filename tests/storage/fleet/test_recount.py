@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock
 import pytest
 import trio
 
-from storage import durability_cli, health_cli
+from storage.administration import durability_cli, health_cli
 from storage.fleet import status_query
 from storage.ledger import opened
 from storage.ledger.copy_count import CopyCounts

@@ -11,9 +11,9 @@ from click.testing import CliRunner
 
 from atoll.config import Config
 from atoll.world import real_world
+from storage.administration.durability_cli import durability, fsck
 from storage.data_folder import StorageFolder
 from storage.device.folder import DeviceFolder
-from storage.durability_cli import durability, fsck
 from storage.ledger.fsck import Findings, Fsck
 from storage.model.index import IndexFailedError, IndexFullError
 from storage.processes.bootstrap import prepare

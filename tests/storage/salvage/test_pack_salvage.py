@@ -8,6 +8,7 @@ import msgpack
 import pytest
 from click.testing import CliRunner
 
+from storage.administration.salvage_cli import device_group
 from storage.device.ledger import damages
 from storage.device.pack_appender import PackAppender
 from storage.device.pack_index import NAMES, PREFIXES, TABLE
@@ -17,7 +18,6 @@ from storage.model.mutation import TrashObject
 from storage.model.trash import ORDER, TOTALS, read_totals
 from storage.model.versions import newest
 from storage.salvage import packs
-from storage.salvage_cli import device_group
 from storage.writer.writer import Writer
 from tests.storage.salvage.test_salvage import BODIES, empty_device
 from tests.storage.storage_samples import Samples

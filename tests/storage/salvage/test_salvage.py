@@ -10,6 +10,7 @@ from click.testing import CliRunner
 from atoll.cluster import read_cluster, write_cluster
 from atoll.errors import RefusedError
 from atoll.world import real_world
+from storage.administration.salvage_cli import device_group
 from storage.auditor.range_audit import read_range
 from storage.device.comparison import range_of
 from storage.device.folder import DeviceFolder
@@ -19,7 +20,6 @@ from storage.model.versions import newest
 from storage.node.running import read_config
 from storage.processes.bootstrap import prepare
 from storage.salvage import salvage
-from storage.salvage_cli import device_group
 from storage.writer.writer import Writer
 from tests.storage.storage_samples import CONTAINER_ID, Samples
 

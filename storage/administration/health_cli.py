@@ -98,7 +98,7 @@ async def _count_copies(
     """
     import trio
 
-    from storage.durability_cli import read_copy_counts
+    from storage.administration.durability_cli import read_copy_counts
     from storage.fleet.health import check_copies
     from storage.fleet.status_query import look_at_fleet
     from storage.ledger.opened import open_below
