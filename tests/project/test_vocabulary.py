@@ -53,10 +53,11 @@ RETIRED_MODULES = {
     """,
     "atoll": """
         control/home control/copies/shelf control/copies/thinning edited supervisor/held jobs/asking
+        cluster_secret sealer
     """,
     "storage": """
         s3/events/errand s3/iam/bearing auth/several fleet/look ledger/stock ledger/elsewhere
-        proxy/payloads/side_by_side volume/upkeep
+        proxy/payloads/side_by_side volume/upkeep model/seal proxy/quotas/ledger
     """,
 }
 RETIRED_NAMES = re.compile(
@@ -68,6 +69,9 @@ REMOVED_NAMES = re.compile(
     r"_?(Order|NoWayOut|Letter|Parcel|Shelf|Errand|Intake|Tripwire|Surroundings|StrangerError)"
     r"|Forget|Rights|Adopting|lacks?|lack_of_\w+"
 )
+RETIRED_NAMES_IN_STORAGE = 653
+"""Uses of the names above that are left in the store. Lower it as they go, and never raise it."""
+REMOVED_FROM_STORAGE = re.compile(r"[Ee]rrand|ERRAND|[Ss]tock|STOCK|[Bb]arred|BARRED")
 ARP = "net/agent/", "net/plugins/"
 """Here `neighbours` is the kernel's own term."""
 
@@ -111,6 +115,40 @@ def test_removed_names_do_not_return():
         if REMOVED_NAMES.fullmatch(name)
     }
     assert not uses
+
+
+def test_retired_names_in_the_store_only_become_fewer():
+    uses = Counter(
+        name
+        for source in sources("storage")
+        for name in identifiers(source)
+        if RETIRED_NAMES.fullmatch(name) or REMOVED_NAMES.fullmatch(name)
+    )
+    count = uses.total()
+    assert count <= RETIRED_NAMES_IN_STORAGE, f"STYLE.md lists the replacements: {uses}"
+    assert count == RETIRED_NAMES_IN_STORAGE, f"lower RETIRED_NAMES_IN_STORAGE to {count}"
+
+
+def test_ambiguous_names_do_not_return_to_the_store():
+    uses = {
+        f"{source.name}: {name}"
+        for source in sources("storage")
+        for name in identifiers(source)
+        if REMOVED_FROM_STORAGE.search(name)
+        or ("seal" in name.lower() and source.name.startswith("storage/device/"))
+        or ("ledger" in name.lower() and source.name.startswith("storage/proxy/quotas/"))
+    }
+    assert not uses
+
+
+def test_only_released_classes_are_called_place():
+    modules = {
+        source.name
+        for source in sources()
+        for node in source.nodes
+        if isinstance(node, ast.ClassDef) and node.name == "Place"
+    }
+    assert modules == {"native/volume_log.py", "net/agent/shape.py"}
 
 
 def test_descriptions_of_arguments_say_more_than_their_names():
