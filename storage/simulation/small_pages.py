@@ -17,6 +17,7 @@ SHARE = 0.2
 LIMITS: dict[str, dict[str, int]] = {
     "device.comparison": {"NAMES_MAX": 2, "COLLECTIONS_MAX": 2},
     "device.container_names": {"ENTRIES_A_PAGE": 3},
+    "device.ledger": {"NAMES_MAX": 2},
     "ledger.entries": {"COLLECTIONS_MAX": 2},
     "proxy.hidden_containers": {"_PAGE": 2},
     "proxy.multipart.part_reclaim": {"_PAGE": 1},
@@ -38,6 +39,7 @@ LIMITS: dict[str, dict[str, int]] = {
     "s3.lifecycle.worker": {"PAGE": 1},
     "sharder.sharder": {"CONTAINERS_PER_SNAPSHOT": 4, "CONTAINERS_PER_ROUND": 16},
     "sites.change_feed": {"PAGE": 4},
+    "updater.refunds": {"PAGE": 2},
     "updater.unlisted": {"NAMES_MAX": 2},
 }
 """The constants to replace, by module of `storage`. A module that imports one has its own entry."""
