@@ -276,10 +276,13 @@ class ObjectRepair:
                 if span.is_arriving or span.others:
                     await self._settle_young(span, one)
                 continue
-            if (span.others or is_filled) and not (known[one] and is_decided):
+            is_alone = not known[one] and bool(span.others or is_filled)
+            # A voter's promise may refuse a copy of what several hold, but no majority. A device
+            # without a vote just copies that, because there may be no majority until it is filled.
+            if is_alone or (is_filled and not is_decided):
                 _ALONE.reached()
                 outcome = await self._settle(span, one)
-                if outcome != "settled":
+                if outcome == "moved" or (outcome == "failed" and is_alone):
                     span.report.failed += outcome == "failed"
                     continue
             lacking[one.name_hash] = one.digest if is_decided else None
