@@ -189,6 +189,7 @@ async def test_only_devices_with_a_vote_count(members, monkeypatch):
             reader.native._devices.expire()
             assert await stored.reason(reader) is Status.UNAVAILABLE
         await until(lambda: replica_of(asked).is_reachable)
+        asked.native._devices.expire()  # an update during the failure has dropped the device
     with monkeypatch.context() as patch:
         for number in map(number_of, (asked, spare)):
             patch.setitem(reader.node.replicas, number, AbsentReplica(number, "it lost commits"))
