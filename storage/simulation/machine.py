@@ -212,6 +212,7 @@ class Machine:
         self.lost: dict[int, DeviceCopy] = {}
         self.lost_payload_opens = 0
         self.is_dead = False
+        self.was_nearly_full = False
         self.omitted_jobs = set[str]()
         self.front_address = ""
         self.config = config
@@ -397,6 +398,7 @@ class Machine:
     def fill_disk(self, free_bytes: int) -> None:
         """Let other programs take all of the disk but this much."""
         self.disk.size_bytes = self.disk.files.size_bytes + free_bytes
+        self.was_nearly_full = True
 
     def free_disk(self) -> None:
         """Give back the space that other programs took."""
