@@ -153,6 +153,8 @@ class Mirror:
         if container is None or not container.is_read_only:
             raise ContainerMissingError(subject.container)
         remote = None if state.value is None else ObjectRecord(*state.value)
+        if not is_quick and stored is not None and _is_applied(remote, stored):
+            await self._versions.relist(container, stored)
         if stored is not None and stored.is_visible:
             if (state.changed if remote is None else remote.created) < stored.created:
                 await self.recovery.keep(container, stored, is_unknown=True)
@@ -297,6 +299,10 @@ class Mirror:
                 await store.delete_container(account, name, container.is_same_generation)
                 await purge_bucket(store, container)
         await self._settings(Subject(account), is_quick)
+
+
+def _is_applied(remote: ObjectRecord | None, stored: ObjectRecord) -> bool:
+    return not stored.is_visible if remote is None else remote.created == stored.created
 
 
 def _overwrites(remote: ObjectRecord, stored: ObjectRecord) -> bool:

@@ -68,7 +68,8 @@ class Recovery:
         if not (may_be_lost or self._may_be_own(record)):
             return
         bucket = await self._bucket(container.account, container.name, container.policy)
-        if await store.object(bucket, record.name, record.write_id) is not None:
+        if (kept := await store.object(bucket, record.name, record.write_id)) is not None:
+            await Versions(self._site).relist(bucket, kept)
             return
         system = {name: value for name, value in record.system.items() if name not in _DROPPED}
         local = record._replace(

@@ -197,6 +197,11 @@ class Versions:
             await store.migration.carry_if_new(container, name)
             await change_at_home(write, container)
 
+    async def relist(self, container: ContainerRecord, stored: ObjectRecord) -> None:
+        """Write the listing rows of a version, which a failed attempt may have left out."""
+        with self._site.request():
+            await self._store.relist(container, stored.name, [stored.created], stored.changed)
+
     async def forget(self, container: ContainerRecord, tombstone: ObjectRecord) -> None:
         """Reclaim a tombstone early, so that its version id can exist again."""
         names = container.account, container.name, tombstone.name

@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from storage.model.errors import OutcomeUnknownError
-from storage.model.mutation import PutAccount
+from storage.model.mutation import PutAccount, PutObject
 from storage.model.sites import Subject
 from storage.sites import mirror
 from storage.sites.versions import Versions
@@ -151,3 +151,33 @@ async def test_a_comparison_finds_a_bucket_that_outlived_its_account(sites, auto
     await a.put("key")
     await b.follow(a)
     assert await b.get("key") == b"data"
+
+
+@pytest.mark.parametrize("is_set_aside", [False, True])
+async def test_a_copy_that_was_stored_without_its_rows_is_listed(
+    sites, is_set_aside, monkeypatch, autojump_clock
+):
+    async def lose_rows_once(groups, *arguments, **options):
+        stores = [one for group in groups.values() for one in group if isinstance(one, PutObject)]
+        if not any(one.record.name == "key" for one in stores):
+            return await write(groups, *arguments, **options)
+        monkeypatch.setattr(voters, "write", write)
+        await write(dict.fromkeys(groups, stores[:1]), list(groups))
+        raise OutcomeUnknownError("too few devices confirmed it")
+
+    a, b = sites
+    await b.follow(a)
+    if is_set_aside:
+        await b.operations.promote()
+    a.is_cut = True
+    await a.put("key")
+    voters = (a if is_set_aside else b).store.records.context.voters
+    write, a.is_cut = voters.write, False
+    monkeypatch.setattr(voters, "write", lose_rows_once)
+    if is_set_aside:
+        await a.follow(b)
+        assert "key" in [entry.name async for _, entry in a.operations.recovered()]
+    else:
+        await b.catch_up()
+        assert await b.keys() == ["key"]
+    assert voters.write is write
