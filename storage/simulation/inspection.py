@@ -47,24 +47,30 @@ def expect(condition: object, promise: str) -> None:
 
 
 def inspect_cluster(cluster: Cluster, *, may_rot: bool) -> None:
-    """Check that every device is consistent, and that replicas hold the same.
+    """Check that every device is consistent.
 
     Args:
         cluster: a quiet one.
         may_rot: whether bits were flipped, so that payloads may have been set aside.
 
     Raises:
-        ViolationError: replicas differ, or a device is inconsistent.
+        ViolationError: a device is inconsistent.
     """
     inspect_indexes(cluster)
     _check_quarantines(cluster)
     _check_weights(cluster)
+    for machine in cluster.machines:
+        for device in machine.devices:
+            _inspect_device(machine, device, may_rot)
+
+
+def find_difference(cluster: Cluster) -> str:
+    """Describe an entry that is not on exactly its voters, or differs there; empty if none."""
     placement = cluster.placement
     held: dict[str, dict[bytes, dict[int, object]]] = {}
     owners: dict[bytes, tuple[int, ...]] = {}
     for machine in cluster.machines:
         for device in machine.devices:
-            _inspect_device(machine, device, may_rot)
             owners |= _owners(machine.indexes[device], placement)
     for machine in cluster.machines:
         for device in machine.devices:
@@ -83,10 +89,9 @@ def inspect_cluster(cluster: Cluster, *, may_rot: bool) -> None:
     for table, of_table in held.items():
         for key, copies in of_table.items():
             voters = places[table](key)
-            expect(
-                copies.keys() == set(voters) and len(set(map(repr, copies.values()))) == 1,
-                f"{table} of devices {voters} differ at {key.hex()}: {copies}",
-            )
+            if copies.keys() != set(voters) or len(set(map(repr, copies.values()))) != 1:
+                return f"{table} of devices {voters} differ at {key.hex()}: {copies}"
+    return ""
 
 
 def inspect_indexes(cluster: Cluster) -> None:
@@ -151,7 +156,6 @@ def _inspect_device(machine: Machine, device: int, may_rot: bool) -> None:
     where = f"device {device}"
     with machine.indexes[device].snapshot() as snapshot:
         _check_payloads(machine, device, snapshot, where, may_rot)
-        expect(next(iter(snapshot.scan("outbox", b"")), None) is None, f"{where} owes reports")
         for table in ("due", "facts", "ledger"):
             for _ in walk(snapshot, table, b"", b""):
                 pass  # iterating verifies every entry

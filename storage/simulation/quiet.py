@@ -39,7 +39,7 @@ from storage.simulation.cluster import (
     Cluster,
 )
 from storage.simulation.doors.exchange import ACCOUNT
-from storage.simulation.inspection import expect, inspect_cluster, inspect_indexes
+from storage.simulation.inspection import expect, find_difference, inspect_cluster, inspect_indexes
 from storage.simulation.machine import Machine
 from storage.simulation.workload import Client
 from storage.writer.compaction import BUSY_LEVEL
@@ -56,6 +56,7 @@ HEAL_S_MAX = 60
 
 ATTEMPTS_MAX = 30
 ATTEMPT_INTERVAL_S = 0.5
+COMPARISON_INTERVAL_S = 0.3
 LEDGER_ATTEMPTS_MAX = 5
 DUE_MAX = 10_000
 FOLDERS = 256
@@ -152,9 +153,20 @@ class Quiet:
         damaged = branches()[DAMAGED] - self._damaged_before
         damaged -= sum(machine.lost_payload_opens for machine in self._cluster.machines)
         expect(may_rot or damaged <= 0, f"{damaged} payloads were damaged or gone without bit rot")
+        await self._compare_replicas()
         await self._stop()
         self._sweep()
         inspect_cluster(self._cluster, may_rot=may_rot)
+
+    async def _compare_replicas(self) -> None:
+        """Wait for a moment at which all replicas are equal, and no report is pending.
+
+        Keepers compete for their last deletions, so a replica may have refused one a moment ago.
+        """
+        deadline = trio.current_time() + SETTLE_S + HEAL_S
+        while (difference := find_difference(self._cluster)) or self._owes_reports():
+            expect(trio.current_time() < deadline, difference or "a device owes reports")
+            await trio.sleep(COMPARISON_INTERVAL_S)
 
     async def _wait_for_packs(self) -> None:
         """Check that all devices end up converted and compacted."""
