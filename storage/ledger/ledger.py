@@ -166,9 +166,9 @@ class Ledger:
 
         async def ask(device: int, replica: Replica) -> dict[int, RangeState]:
             known = self._known.get((device, ring.key))
-            told = await replica.read(read, ring.key, b"" if known is None else known.digest)
-            if known is None or told.digest != known.digest:
-                known = self._known[device, ring.key] = told
+            reply = await replica.read(read, ring.key, b"" if known is None else known.digest)
+            if known is None or reply.digest != known.digest:
+                known = self._known[device, ring.key] = reply
             return {state.number: state for state in known.states}
 
         return await self._ask(self._replicas, ask, silent)

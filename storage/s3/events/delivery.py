@@ -296,8 +296,8 @@ class Delivery:
             is_last = track.failed(queued, failure, trio.current_time())
             if failure is not TaskHopelessError:
                 self._count("events_retried", 1)
-            told = "event cannot be delivered" if is_last else "event will be tried again"
-            log.warning(told, lane=queued.task.lane, reason=str(error))
+            message = "event cannot be delivered" if is_last else "event will be tried again"
+            log.warning(message, lane=queued.task.lane, reason=str(error))
             if is_last:
                 await self._give_up(track, queued)
         else:

@@ -78,8 +78,8 @@ async def agreed(env: MemoryStore, ledger: Ledger | None = None) -> CopyCounts:
     counted = fsck(env)
     assert counted.damages == {}
     assert counts.distances == counted.counts.distances
-    for told, found in zip(counts.rings, counted.counts.rings, strict=True):
-        assert (told.name, told.copies) == (found.name, found.copies)
+    for reported, found in zip(counts.rings, counted.counts.rings, strict=True):
+        assert (reported.name, reported.copies) == (found.name, found.copies)
     return counts
 
 
