@@ -20,6 +20,7 @@ from storage.model.index import Batch, Snapshot, walk
 from storage.model.mutation import (
     AmendObject,
     DeleteContainer,
+    LogVersions,
     Mutation,
     PutAccount,
     PutContainer,
@@ -76,6 +77,9 @@ class ChangeLog:
                 self._append(Subject(container.account, container.name), container.latest)
         elif isinstance(mutation, PutAccount):
             self._append(Subject(mutation.record.name), mutation.record.latest)
+        elif isinstance(mutation, LogVersions):
+            for version, changed in mutation.versions:
+                self._append(Subject(*mutation[:3], version), changed)
 
     def _append(self, subject: Subject, timestamp: bytes) -> None:
         if subject.version == FORWARDED or not is_followed(self._accounts, subject):

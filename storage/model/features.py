@@ -89,7 +89,10 @@ PUBLICATION = ReleaseFeature(
 )
 """The node obeys `storage.s3.access.publication.PUBLISHED`."""
 SITE_MARKS = ReleaseFeature("site-marks", "0.5.0", Scope.CLUSTER, "checks for restored sites")
-"""The site's record has the fields of `storage.sites.marks`, and workers serve the call `mark`."""
+"""The site's record has the fields of `storage.sites.marks`, and workers serve the call `mark`.
+
+Devices accept `storage.model.mutation.LogVersions`.
+"""
 TRASH = ReleaseFeature("trash", "0.5.0", Scope.CLUSTER, "restores from the trash")
 """Devices keep what `storage.model.trash` describes, and take its mutations and reads."""
 BUCKET_IDS = ReleaseFeature("bucket-ids", "0.5.0", Scope.CLUSTER, "hidden containers by bucket id")

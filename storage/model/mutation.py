@@ -245,6 +245,19 @@ class UpdateChangeLog(NamedTuple):
     accounts: Sequence[str] = ()
 
 
+class LogVersions(NamedTuple):
+    """Add versions of an object to the change log, if it is open. Needs the feature `site-marks`.
+
+    Attributes:
+        versions: the id of each, with the timestamp of its last change.
+    """
+
+    account: str
+    container: str
+    name: str
+    versions: Sequence[tuple[bytes, Timestamp]]
+
+
 class PutFragment(NamedTuple):
     """Record a fragment whose archive is published. From then on the fragment is durable."""
 
@@ -495,6 +508,7 @@ Mutation = (
     | TrashFragments
     | RestoreObject
     | RestoreFragment
+    | LogVersions
 )
 _KINDS: tuple[Any, ...] = get_args(Mutation)
 _KIND_OF = {kind: number for number, kind in enumerate(_KINDS)}

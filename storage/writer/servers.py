@@ -32,6 +32,7 @@ from storage.model.mutation import (
     DropFragments,
     ForgetObject,
     ForgetRow,
+    LogVersions,
     MarkDamaged,
     MarkFragmentDamaged,
     Outcome,
@@ -139,6 +140,7 @@ SERVERS: dict[type, Callable[[Transaction, Any], Decision]] = {
     ClearEvents: _clear_events,
     WithdrawEvent: _withdraw_event,
     UpdateChangeLog: _update_change_log,
+    LogVersions: lambda _txn, _ask: Decision(ACCEPTED),  # the writer logs what is accepted
     PutFragment: storage.object.fragment_server.put,
     PackFragment: storage.object.fragment_server.put_packed,
     DropFragments: storage.object.fragment_server.drop,

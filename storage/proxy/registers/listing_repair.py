@@ -15,9 +15,14 @@ import trio
 from atoll.branch import Branch
 from storage.model.container import ContainerRecord
 from storage.model.errors import UnavailableError
+from storage.model.mutation import LogVersions
+from storage.model.object import ObjectRecord
+from storage.model.sites import Subject, is_followed
 from storage.model.timestamp import ZERO, Timestamp
 from storage.proxy.agreement.ballots import OutvotedError
+from storage.proxy.agreement.quorum import Verdict
 from storage.proxy.registers.records import Records
+from storage.proxy.registers.writes import Target
 
 _RELISTED = Branch("rows: a name was listed anew, as its records have it")
 
@@ -28,11 +33,17 @@ class ListingRepair:
     Args:
         restore: looks for a name's hash in the trash. It is called before a row without a record
             is removed, because that row is the only sign that the record is needed.
+        may_log: whether all devices accept `LogVersions`.
     """
 
     def __init__(
-        self, records: Records, restore: Callable[[bytes], Awaitable[bool]] | None = None
+        self,
+        records: Records,
+        restore: Callable[[bytes], Awaitable[bool]] | None = None,
+        may_log: Callable[[], bool] = bool,
     ) -> None:
+        self._may_log = may_log
+        self._voters = records.context.voters
         self._restore = restore
         self._clock = records.context.clock
         self._registers = records.registers
@@ -76,6 +87,26 @@ class ListingRepair:
             except OutvotedError:
                 await self._ballots.pause(attempt, began)
                 continue
+            await self._log(target, records, versions)
             rows = target.rows.of_records(records, versions, ballot.timestamp)
             return await self._writes.list(target, rows)
         raise UnavailableError("too many writers at once")
+
+    async def _log(
+        self, target: Target, records: Iterable[ObjectRecord], versions: set[Timestamp]
+    ) -> None:
+        """Report versions to a standby site, whose full comparison finds only what is listed.
+
+        This precedes the rows, because nobody repeats a repair whose rows were written.
+        """
+        container = target.container
+        visible = {one.created: one for one in records if one.is_visible}
+        subject = Subject(container.account, container.name, target.object_name)
+        if not (visible and is_followed((), subject) and self._may_log()):
+            return
+        logged = [visible[at] for at in sorted(visible.keys() & {*versions, max(visible)})]
+        request = LogVersions(*subject[:3], [(one.version_id, one.changed) for one in logged])
+        voters = target.name.voters
+        votes = await self._voters.write(dict.fromkeys(voters, (request,)), voters)
+        if votes.verdict is not Verdict.ENOUGH:
+            raise UnavailableError("too few devices confirmed the entry in their change logs")

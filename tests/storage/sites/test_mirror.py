@@ -8,8 +8,10 @@ import trio
 from storage.model.errors import OutcomeUnknownError
 from storage.model.mutation import PutAccount, PutObject
 from storage.model.sites import Subject
+from storage.model.timestamp import ZERO
 from storage.sites import mirror
 from storage.sites.versions import Versions
+from tests.storage.s3.s3_harness import ApiError
 from tests.storage.sites import test_standby
 from tests.storage.sites.test_standby import CORS, assert_equal
 from tests.storage.sites.two_sites import VERSIONED, two_sites
@@ -181,3 +183,31 @@ async def test_a_copy_that_was_stored_without_its_rows_is_listed(
         await b.catch_up()
         assert await b.keys() == ["key"]
     assert voters.write is write
+
+
+@pytest.mark.parametrize("is_versioned", [False, True])
+async def test_a_write_that_is_listed_after_the_comparison_is_copied(
+    sites, is_versioned, monkeypatch, autojump_clock
+):
+    async def lose_rows(groups, *arguments, **options):
+        stores = [one for group in groups.values() for one in group if isinstance(one, PutObject)]
+        if not stores:
+            return await write(groups, *arguments, **options)
+        await write(dict.fromkeys(groups, stores[:1]), list(groups))
+        raise OutcomeUnknownError("too few devices confirmed it")
+
+    a, b = sites
+    if is_versioned:
+        await a.call("PutBucketVersioning", **VERSIONED)
+    voters = a.store.records.context.voters
+    write = voters.write
+    with monkeypatch.context() as patch:
+        patch.setattr(voters, "write", lose_rows)
+        with pytest.raises(ApiError, match="Unavailable"):
+            await a.put("key")
+    await b.follow(a)
+    assert await a.keys() == await b.keys() == []
+    await a.store.relist(await a.store.container(ACCOUNT, "photos"), "key", [], ZERO)
+    await b.catch_up()
+    assert await a.keys() == await b.keys() == ["key"]
+    assert await b.get("key") == b"data"
