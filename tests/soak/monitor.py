@@ -30,7 +30,7 @@ class Monitor:
         series: times and values, by kind and name. Each life of a process has its own.
         phases: the start and name of each.
         logged: how often the current release logged each event.
-        overruns: what exceeded its time limit; the run fails at its end if there are any.
+        overruns: exceeded time limits and growing latencies; they fail the run at its end.
         pulled: the folder of the disk that is being replaced, if any.
         is_steady: whether the disks are filled, and no event distorts their usage.
     """
@@ -80,7 +80,11 @@ class Monitor:
             and (levels := find_growth(samples, tolerance))
         ):
             values = ", ".join(f"{level:.1f}" for level in levels)
-            raise Violation(f"{kind} of {name} kept growing: {values} {tolerance.unit}")
+            subject = f"{kind} of {name} kept growing"
+            if kind != "latency":
+                raise Violation(f"{subject}: {values} {tolerance.unit}")
+            if not any(overrun.startswith(subject) for overrun in self.overruns):
+                self.add_overrun(f"{subject}: {values} {tolerance.unit}")  # it harms no other check
 
     def timed(self, name: str, action: Callable, *arguments: object) -> None:
         start_s = self.now_s()

@@ -75,6 +75,7 @@ def time_requests(events, loops_ms=()):
                 monitor.record("machine", "fixed loop", loop_ms)
                 monitor.timed("PUT", request, latency_ms)
                 now_s += 5
+    monitor.check_overruns()
     return monitor.series
 
 
