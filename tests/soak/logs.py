@@ -24,6 +24,6 @@ def check_line(name: str, line: bytes, pulled: str) -> str | None:
 
 def _is_injected(exception: str, pulled: str) -> bool:
     """The disk process ends with the error of its disk."""
-    errors = "DiskError|IndexFailedError|IndexInDoubtError"
+    errors = "DiskError|UnreadableError|IndexFailedError|IndexInDoubtError"
     pattern = rf"({errors}): .*({re.escape(pulled)}|Input/output error)"
     return bool(pulled and re.search(pattern, exception.rstrip("+- \n").split("\n")[-1]))
