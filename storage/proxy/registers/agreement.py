@@ -23,13 +23,13 @@ from storage.model.errors import (
 )
 from storage.model.event import has_listeners
 from storage.model.lineage import Fate, fate_of, lineage_after, reissued
-from storage.model.mutation import Authority, Mutation, PutObject, WithdrawEvent
+from storage.model.mutation import Authority, Mutation, OweEvent, PutObject, WithdrawEvent
 from storage.model.object import LINEAGE, Location, ObjectRecord, Where, buried, tombstone
 from storage.model.timestamp import ZERO, Timestamp
 from storage.model.versions import Sight
 from storage.proxy.agreement.ballots import Ballot, Ballots, OutvotedError
 from storage.proxy.agreement.context import EngineContext
-from storage.proxy.agreement.quorum import Verdict, majority
+from storage.proxy.agreement.quorum import Tally, Verdict, majority
 from storage.proxy.registers.copies import Copies
 from storage.proxy.registers.registers import Registers
 from storage.proxy.registers.writes import LostRaceError, Target, UnsettledError, Writes
@@ -178,9 +178,21 @@ class Agreement:
         if fate is Fate.DONE:
             _COUNTED.reached()
             await self._writes.list(target, sent.rows)
+            await self._queue_event(target, sent)
         else:
             await self._unlist(target, sent, since)
         return fate
+
+    async def _queue_event(self, target: Target, sent: UnsettledError) -> None:
+        """Store the event of a write on a majority. The repair that finished it copied no event."""
+        voters = target.name.voters
+        others = [number for number in voters if number not in sent.confirmed]
+        needed = majority(len(voters)) - (len(voters) - len(others))
+        if sent.event is not None and needed > 0:
+            group: list[Mutation] = [OweEvent(sent.event)]
+            votes = await self._voters.write(dict.fromkeys(others, group), Tally(others, needed))
+            if votes.verdict is not Verdict.ENOUGH:
+                raise OutcomeUnknownError("too few devices confirmed its event")
 
     async def _unlist(self, target: Target, lost: UnsettledError, since: Timestamp) -> None:
         """Remove the row of a new version, which is named after the timestamp it was sent with."""

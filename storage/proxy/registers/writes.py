@@ -18,7 +18,7 @@ from storage.model.errors import (
     StoreFullError,
     UnavailableError,
 )
-from storage.model.event import event_of, has_listeners
+from storage.model.event import Event, event_of, has_listeners
 from storage.model.mutation import (
     AmendObject,
     Authority,
@@ -67,12 +67,16 @@ class UnsettledError(Exception):
         timestamps: all timestamps that it was sent with. The value tells whether the timestamp is
             known to be greater than everything acknowledged before the write began.
         full: the voters that refused it for lack of space.
+        event: the event that it causes, if anybody listens.
+        confirmed: the devices that have confirmed it.
     """
 
     def __init__(self, record: ObjectRecord, rows: Sequence[PutRow]) -> None:
         self.record = record
         self.rows = rows
         self.full: list[int] = []
+        self.event: Event | None = None
+        self.confirmed: Sequence[int] = ()
         self.timestamps = {record.changed: False}
         super().__init__(f"{record.name}: too few devices confirmed the write")
 
@@ -198,6 +202,7 @@ class Writes:
         if self._capacity.full:
             await self._check_space(target, asks)
         groups: dict[int, list[Mutation]] = {number: [ask] for number, ask in asks.items()}
+        event: Event | None = None
         if has_listeners(target.container):
             is_change = any(isinstance(ask, AmendObject) for ask in asks.values())
             event = event_of(target.container, record, is_change=is_change)
@@ -223,6 +228,7 @@ class Writes:
             error = await self._explain(votes, target, record, rows, asks)
             if isinstance(error, UnsettledError):
                 error.timestamps[record.changed] = is_fresh or _is_fresh(votes, target)
+                error.event, error.confirmed = event, votes.accepted_by()
             if not (is_stored and isinstance(error, UnsettledError) and target.route is not None):
                 raise error
             await self._list_in_shards(target.route, rows)

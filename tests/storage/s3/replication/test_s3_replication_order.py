@@ -3,6 +3,7 @@
 import pytest
 import trio
 
+from storage.proxy.agreement.quorum import Verdict
 from storage.replica import reads
 from storage.s3.events.task import TaskFailedError
 from storage.s3.replication.replicator import Replicator
@@ -126,3 +127,20 @@ async def test_a_version_is_sent_although_its_bucket_moved_meanwhile(nursery, au
         await client.call("PutObject", **OBJECT, Body=b"1")
         await deliver(s3, 0, meanwhile=await mover(s3))
         assert await replica_sizes(client) == [1]
+
+
+@pytest.mark.parametrize("s3", [{"devices": 3, "replicas": 3}], indirect=True)
+async def test_a_write_that_a_round_finishes_has_its_event_on_a_majority(s3, tester, monkeypatch):
+    async def reach_one_device(groups, *_):
+        monkeypatch.setattr(voters, "write", write)
+        votes = await write({0: groups[0]}, [0])
+        votes.verdict = Verdict.HOPELESS
+        return votes
+
+    await replicate(tester, rule())
+    voters = s3.memory.store.records.context.voters
+    write = voters.write
+    monkeypatch.setattr(voters, "write", reach_one_device)
+    await tester.call("PutObject", **OBJECT, Body=b"data")
+    queues = [await one.read(reads.EVENTS, 0, 100) for one in voters.replicas.values()]
+    assert [len(queue) for queue in queues].count(1) >= 2
