@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Mapping
+from collections import defaultdict
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
+from functools import reduce
+from typing import Final
 
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError
+from storage.device.sizes import Size
 from storage.device.space import DeviceSpace
-from storage.fleet.move_sizes import moving_bytes
-from storage.fleet.progress import DEVICE_BYTES_PER_S, reported_pace
+from storage.fleet.move_sizes import bytes_by_device, measure_arrivals
+from storage.fleet.progress import Pace, reported_load, reported_pace
 from storage.fleet.space import Fullness, find_shortage, predict_fullness
 from storage.node.planning import Plan
 from storage.node.report import Report, ask_nodes, ask_supervisor, spaces_of
@@ -18,6 +21,11 @@ from storage.node.running import Running
 from storage.placement.node_file import rpc_address
 from storage.placement.rings import open_rings
 from storage.settings import StorageSettings
+
+# The assumed rates of copying, until a change has measured one.
+DEVICE_BYTES_PER_S: Final = 64 * 2**20
+FILES_PER_S: Final = 300
+RECORDS_PER_S: Final = 5000
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +38,7 @@ class Preview:
         copies_min: the lowest number of good copies of anything at any moment.
         devices: how full the devices will be that remain, and that report their space.
         shortage: which device lacks the space for its share; empty if the data fits.
-        is_queued: whether it waits for other changes. Its space is then checked when it starts.
+        is_queued: whether it waits for other changes. Only a new device's space is checked then.
     """
 
     moved_bytes: int
@@ -67,30 +75,46 @@ async def estimate(
     """
     rings = running.node.follower.rings
     planned = await running.world.threads.run(open_rings, plan.file, "the planned rings")
-    incoming, outgoing = await moving_bytes(running.node, plan)
-    owners = {number: rpc_address(one) for number, one in planned.devices.items()}
-    by_node = Counter[str]()
-    for number, size_bytes in incoming.items():
-        by_node[owners[number]] += size_bytes
-    settings, device_counts = running.config[StorageSettings], Counter(owners.values())
+    sizes = await measure_arrivals(running.node, plan)
+    incoming, outgoing = bytes_by_device(sizes)
+    reports = (await ask_reports(running)).values()
+    pace, load = reported_pace(reports), reported_load(reports)
+    by_node: dict[str, dict[int, Size]] = defaultdict(dict)
+    for number, device in planned.devices.items():
+        by_node[rpc_address(device)][number] = Size()
+    for arrival, size in sizes.items():
+        devices = by_node[rpc_address(planned.devices[arrival.device])]
+        devices[arrival.device] = devices[arrival.device].plus(size)
+    settings = running.config[StorageSettings]
     copying_s = max(
-        (size / settings.keeper_bytes_per_s(device_counts[at]) for at, size in by_node.items()),
-        default=0.0,
+        predict_copying_s(devices.values(), pace, load, settings) for devices in by_node.values()
     )
-    pace = reported_pace((await ask_reports(running)).values())
-    if pace.node_bytes_per_s:  # disks and networks are often slower than the keepers' limit
-        copying_s = max(copying_s, max(by_node.values(), default=0) / pace.node_bytes_per_s)
-    else:
-        copying_s = max(copying_s, max(incoming.values(), default=0) / DEVICE_BYTES_PER_S)
     spaces = spaces or {}
     staying = planned.staying
     fullness = predict_fullness(incoming, outgoing, spaces)
     return Preview(
         incoming.total(),
-        copying_s + plan.rounds * pace.predict_steps_s(incoming.total()),
+        copying_s + plan.rounds * load * pace.predict_steps_s(incoming.total()),
         plan.copies_min,
         tuple(one for one in fullness if one.device in staying),
         find_shortage(incoming, outgoing, spaces, new=staying - rings.devices.keys()),
+    )
+
+
+def predict_copying_s(
+    devices: Collection[Size], pace: Pace, load: float, settings: StorageSettings
+) -> float:
+    """Return how long one node copies, given what each of its devices receives."""
+    total = reduce(Size.plus, devices)
+    if pace.node_bytes_per_s:
+        work_s = total.payload_bytes / pace.node_bytes_per_s
+    else:
+        work_s = max(size.payload_bytes for size in devices) / DEVICE_BYTES_PER_S
+        work_s += total.files / FILES_PER_S + total.records / RECORDS_PER_S
+    return max(
+        load * work_s,
+        total.payload_bytes / settings.keeper_bytes_per_s(len(devices)),
+        total.records / settings.keeper_operations_per_s_max,
     )
 
 

@@ -22,14 +22,14 @@ COPYING_S_MIN: Final = 6.0
 """A shorter time of copying has few samples, so its rate does not replace an earlier one."""
 COPIED_BYTES_MIN: Final = 32 * 2**20
 """With less, the time goes into comparisons, and says nothing about the rate."""
-DEVICE_BYTES_PER_S: Final = 64 * 2**20
-"""The assumed rate at which a device is filled, until a rate has been measured."""
 RATE_WINDOW_S: Final = 30.0
 LINE_INTERVAL_S: Final = 5.0
 PROGRESS: Final = "rings_progress"
 """Key in the leading keeper's status: the result of `ProgressMeter.facts`."""
 PACE: Final = "rings_pace"
 """Key in the leading keeper's status: the `Pace` of the last change."""
+LOAD: Final = "load_per_core"
+"""Key in each keeper's status: its machine's load average, divided by the number of cores."""
 _ACTIVITIES: Final = {
     "filling": "copying data",
     "joining": "putting the new copies into use",
@@ -49,7 +49,7 @@ class Amounts(NamedTuple):
 
 
 class Pace(NamedTuple):
-    """How fast a change went, from which the duration of the next one is predicted.
+    """How fast a change would have gone on machines without overload; it predicts the next one.
 
     Attributes:
         steps_s: the time in which nothing was copied.
@@ -70,9 +70,11 @@ class ProgressMeter:
     Args:
         total: what the change moves.
         arrived: what it had moved before the meter was created.
+        load: the `reported_load` at the start, which is what a preview knows too.
     """
 
-    def __init__(self, total: Amounts, arrived: Amounts) -> None:
+    def __init__(self, total: Amounts, arrived: Amounts, load: float = 1.0) -> None:
+        self._load = load
         self._total = total
         self._moved, self._arrived_bytes = arrived, sum(arrived)
         self._counters: dict[str, Amounts] = {}
@@ -111,10 +113,10 @@ class ProgressMeter:
         """Return the pace of the change, given how long it took, and that of earlier changes."""
         rate, copied_bytes = earlier.node_bytes_per_s, max(self._copied.values(), default=0)
         if copied_bytes < COPIED_BYTES_MIN or not self._copying_s:
-            return Pace(min(duration_s, STEPS_S_MAX), rate)
+            return Pace(min(duration_s / self._load, STEPS_S_MAX), rate)
         if self._copying_s >= COPYING_S_MIN or not rate:
-            rate = copied_bytes / self._copying_s
-        return Pace(min(duration_s - self._copying_s, STEPS_S_MAX), rate)
+            rate = self._load * copied_bytes / self._copying_s
+        return Pace(min((duration_s - self._copying_s) / self._load, STEPS_S_MAX), rate)
 
     def facts(self) -> dict[str, int | None]:
         """Return the progress after at least one sample; no remaining time while nothing moves."""
@@ -123,7 +125,8 @@ class ProgressMeter:
         left_bytes = sum(self._total) - moved_bytes
         # The window may consist mostly of steps that copy nothing.
         average = (moved_bytes - self._arrived_bytes) / self._copying_s if self._copying_s else 0.0
-        remaining_s = left_bytes / max(average, rate) + STEPS_S if rate and left_bytes else None
+        steps_s = STEPS_S * self._load
+        remaining_s = left_bytes / max(average, rate) + steps_s if rate and left_bytes else None
         return {
             "moved_bytes": moved_bytes,
             "total_bytes": sum(self._total),
@@ -173,6 +176,11 @@ def reported_progress(reports: Iterable[Report | None]) -> Mapping[str, Any] | N
 def reported_pace(reports: Iterable[Report | None]) -> Pace:
     """Return the pace of the last change, as far as a keeper knows it."""
     return next((Pace(**one[PACE]) for one in map(keeper_status, reports) if PACE in one), Pace())
+
+
+def reported_load(reports: Iterable[Report | None]) -> float:
+    """Return how many times longer work takes on the busiest machine, for which each step waits."""
+    return max([1.0, *(float(keeper_status(report).get(LOAD, 0)) for report in reports)])
 
 
 def progress_text(progress: Mapping[str, Any]) -> str:

@@ -13,7 +13,15 @@ from atoll.log import get_logger
 from atoll.world import DiskError, World
 from storage.fleet.mover import PASSING, leads
 from storage.fleet.pace_file import read_pace, write_pace
-from storage.fleet.progress import PACE, PROGRESS, Amounts, Pace, ProgressMeter, copy_counters
+from storage.fleet.progress import (
+    PACE,
+    PROGRESS,
+    Amounts,
+    Pace,
+    ProgressMeter,
+    copy_counters,
+    reported_load,
+)
 from storage.node.change import is_cancelled
 from storage.node.node import Node
 from storage.node.report import Ask, ask_nodes
@@ -102,8 +110,11 @@ class ProgressDuty:
         from storage.fleet.move_sizes import measure_arrivals  # only now, because it loads numpy
         from storage.node.planning import running_plan
 
+        node = self._node
+        reports = await ask_nodes(node.identity, rings, node.peers, self._ask)
         plan = await self._world.threads.run(running_plan, rings)
-        sizes = await measure_arrivals(self._node, plan)
+        measured = await measure_arrivals(node, plan)
+        sizes = {arrival: size.payload_bytes for arrival, size in measured.items()}
         coded = {policy.ring_name for policy in rings.policies.all if policy.is_erasure}
         copies = [one for one, size_bytes in sizes.items() if size_bytes and one.ring not in coded]
         copies_bytes, arrived_bytes = sum(sizes[one] for one in copies), 0
@@ -111,9 +122,10 @@ class ProgressDuty:
         for number in sorted({one.device for one in copies}):
             own = replace(plan, arrivals=tuple(one for one in copies if one.device == number))
             with suppress(OperatorError):  # the status names a newcomer that is silent
-                arrived_bytes += sum((await measure_arrivals(self._node, own, number)).values())
+                arrived = await measure_arrivals(node, own, number)
+                arrived_bytes += sum(size.payload_bytes for size in arrived.values())
         total = Amounts(copies_bytes, sum(sizes.values()) - copies_bytes)
-        return ProgressMeter(total, Amounts(copies=arrived_bytes))
+        return ProgressMeter(total, Amounts(copies=arrived_bytes), reported_load(reports.values()))
 
 
 def _is_at_rest(rings: Rings) -> bool:

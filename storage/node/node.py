@@ -9,6 +9,7 @@ from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
+import msgpack
 import trio
 
 import native
@@ -31,7 +32,7 @@ from atoll.world import World, read_file
 from ring import RingInputError
 from storage.data_folder import StorageFolder
 from storage.device.lmdb_index import LmdbIndex
-from storage.device.sizes import RANGES_MAX, payload_bytes
+from storage.device.sizes import RANGES_MAX, range_size
 from storage.model.errors import StoreError
 from storage.model.features import SHARDS
 from storage.model.index import IndexFailedError, OpenIndex
@@ -353,9 +354,11 @@ def node_handlers(node: Node, world: World, ask: Ask, survey: Survey) -> dict[st
             raise CallRefusedError(f"device {number} is not here, or too much is asked of it")
         try:
             with devices[number].index.snapshot() as snapshot:
-                return Reply([payload_bytes(snapshot, policy, one) for one in ranges])
+                found = [range_size(snapshot, policy, one) for one in ranges]
         except IndexFailedError as error:
             raise CallRefusedError(f"cannot read the index of device {number}: {error}") from error
+        # Releases up to 0.4.0 read only the value.
+        return Reply([one.payload_bytes for one in found], msgpack.packb(found))
 
     return {
         **ReplicaService(exports, node.epochs).handlers(),

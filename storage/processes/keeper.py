@@ -34,6 +34,7 @@ from storage.fleet.container_mover import ContainerMover
 from storage.fleet.fence import Fence
 from storage.fleet.healer import Healer
 from storage.fleet.mover import Mover
+from storage.fleet.progress import LOAD
 from storage.fleet.progress_duty import ProgressDuty
 from storage.fleet.queue_duty import QueueDuty
 from storage.fleet.registrar import Registrar
@@ -61,7 +62,7 @@ from storage.processes.keeper_metrics import (
     report_repair,
 )
 from storage.processes.keeper_options import KeeperOptions
-from storage.processes.keeper_priority import KeeperPriority
+from storage.processes.keeper_priority import KeeperPriority, load_per_core
 from storage.processes.keeper_rounds import Rounds, Work
 from storage.processes.stored_authorities import report_authorities
 from storage.proxy.payloads.fanout import FAILURES
@@ -131,7 +132,8 @@ async def _work(context: RoleContext, changed: trio.Event, priority: KeeperPrior
     opening = open_node(world, context.data, context.config, KEEPER_SLOT)
     async with opening as node, together() as nursery:
         nursery.start_soon(priority.follow, node.follower, node.epochs)
-        await run_keeper(context, node, changed, KeeperOptions(raise_priority=priority.raised))
+        options = KeeperOptions(raise_priority=priority.raised, load_per_core=load_per_core)
+        await run_keeper(context, node, changed, options)
         nursery.cancel_scope.cancel()
 
 
@@ -260,6 +262,7 @@ class Keeper:
             **actions,
             **rings,
             **self._progress.status(),
+            LOAD: self._options.load_per_core(),
             **self._authorities(),
             MEASURES: {
                 "verified_s": list(self.audit_ages.verified_s.items()),

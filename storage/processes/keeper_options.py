@@ -26,6 +26,7 @@ class KeeperOptions:
         is_strict: whether an unexpected error of a job ends the keeper.
         on_wrong_row: is called before the audit repairs a listing row.
         raise_priority: see `storage.duties.duty.Duty`.
+        load_per_core: returns the machine's load, for the previews of ring changes.
     """
 
     probe: Probe = probe
@@ -36,3 +37,4 @@ class KeeperOptions:
     sweep_interval_s: float = 10.0
     on_wrong_row: Callable[[WrongRow], None] = lambda _: None
     raise_priority: Callable[[], AbstractContextManager[None]] = nullcontext
+    load_per_core: Callable[[], float] = float

@@ -19,6 +19,11 @@ POLL_S = 2.0
 log = get_logger()
 
 
+def load_per_core() -> float:
+    """Return how many tasks competed for each core or waited for a disk in the last minute."""
+    return round(os.getloadavg()[0] / (os.cpu_count() or 1), 1)
+
+
 class KeeperPriority:
     """The nice value of this process. Create it before any other thread starts.
 

@@ -8,13 +8,14 @@ import trio
 
 from atoll.errors import OperatorError
 from atoll.world.simulated import MemoryDisk, simulated_world
+from storage.device.sizes import Size
 from storage.device.space import DeviceSpace
 from storage.duties.duty import Duty
 from storage.fleet import devices, progress_duty
 from storage.fleet.device_cli import carry_out
 from storage.fleet.devices import Change, change_class
 from storage.fleet.pace_file import read_pace
-from storage.fleet.preview import ask_reports
+from storage.fleet.preview import ask_reports, predict_copying_s
 from storage.fleet.progress import (
     STEPS_S,
     Amounts,
@@ -23,6 +24,7 @@ from storage.fleet.progress import (
     ProgressMeter,
     copy_counters,
     progress_text,
+    reported_load,
     reported_pace,
     reported_progress,
 )
@@ -33,6 +35,7 @@ from storage.node.change import NodeFacts, cancel, next_step
 from storage.node.planning import plan_change, remove_devices, running_plan, with_follow_ups
 from storage.placement.rings import open_rings
 from storage.placement.rings_file import Stage
+from storage.settings import StorageSettings
 from storage.simulation import machine
 from storage.simulation.cluster import Shape
 from storage.simulation.faults import DATA
@@ -176,6 +179,34 @@ def test_a_short_change_gives_a_rate_unless_one_is_known():
         meter.record(now_s, {"a": Amounts(*copied)}, is_filled=now_s > 4)
     assert meter.pace(14, Pace()) == Pace(10, 20 * MIB)
     assert meter.pace(14, Pace(8, 50)) == Pace(10, 50)
+
+
+def test_the_pace_of_an_overloaded_cluster_does_not_mislead_later_previews():
+    def report(load):
+        return {"roles": [{"role": "keeper", "status": {"load_per_core": load}}]}
+
+    assert reported_load([report(0.2), None]) == 1
+    load = reported_load([report(0.2), report(10)])
+    meter = ProgressMeter(Amounts(100 * MIB), Amounts(), load)
+    for now_s, copied in ((0, 0), (20, 100 * MIB)):
+        meter.record(now_s, {"a": Amounts(copied)}, is_filled=False)
+    pace, devices = meter.pace(170, Pace()), [Size(100 * MIB)]
+    assert pace.steps_s == 15
+    assert predict_copying_s(devices, pace, load, StorageSettings()) == 20
+    assert predict_copying_s(devices, pace, 1, StorageSettings()) == 2
+
+
+def test_small_objects_take_longer_than_their_bytes():
+    large, packed, inline, empty = (
+        predict_copying_s([size], Pace(), 1, StorageSettings())
+        for size in (
+            Size(1024 * MIB, 10, 10),
+            Size(1024 * MIB, 30_000, 30_000),
+            Size(1024 * MIB, 1_000_000),
+            Size(0, 1_000_000),
+        )
+    )
+    assert 2 * large < min(packed, inline, empty)
 
 
 def test_a_change_of_a_few_bytes_gives_no_rate():
