@@ -1,20 +1,23 @@
 """The keeper's duty for the rings: distributes new ones, and carries each change to its end.
 
 Every node's keeper asks its peers for newer rings, and now and then reads the latest decision from
-the store. Of the nodes that reach each other, the one with the lowest address leads the change. If
-two nodes believe that they lead, the store decides between them.
+the store. It sends its rings to peers that cannot ask for them, because they lack its address.
+
+Of the nodes that reach each other, the one with the lowest address leads the change. If two nodes
+believe that they lead, the store decides between them.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from pathlib import Path
+from typing import Any
 
 import trio
 
 from atoll.errors import RefusedError
 from atoll.log import get_logger
-from atoll.ticking import rest
+from atoll.ticking import note_activity, rest
 from atoll.world import DiskError, World
 from ring import RingFileError, RingInputError
 from storage.model.errors import StoreError
@@ -28,8 +31,13 @@ from storage.node.report import REPORT_DEADLINE_S, Ask, ask_nodes, devices_up, f
 from storage.node.routes import read_routes, write_routes
 from storage.placement.rings import Rings, check_successor, write_rings
 from storage.placement.rings_file import RingsFile, Stage, read_epoch
-from storage.rpc.errors import RpcError
+from storage.rpc.connection import Reply
+from storage.rpc.errors import CallRefusedError, RpcError
+from storage.rpc.server import Handler
+from storage.rpc.session import Session
 
+INSTALL_RINGS = "install_rings"
+"""The method that stores the decided rings in the call's data, if they are newer."""
 INTERVAL_S = 0.5
 DECISIONS_INTERVAL_S = 2.0
 PATIENCE_S = 60.0
@@ -90,6 +98,7 @@ class Mover:
             # An old address may be used again, so its route must not outlive the move.
             write_routes(self._world.disk, self._node.folder.root, routes)
             self._routes = routes
+        await self._send_rings(rings.file)
         newer = await self._find_newer(rings.file.epoch)
         if newer is not None:
             install_rings(self._world, self._node, self._folder, newer)
@@ -110,6 +119,19 @@ class Mover:
                 await self._take(step.next)
         else:
             self.waiting = ""
+
+    async def _send_rings(self, file: RingsFile) -> None:
+        """Send the rings to the peers whose older rings lack this node's address."""
+        own = self._node.identity.address
+        if own not in file.nodes:
+            return
+        for address, known in list(self._node.peers.known.items()):
+            if known.our_address not in (None, own) and known.epoch < file.epoch:
+                known.our_address = None  # its next report shows whether to send them again
+                try:
+                    await known.peer.call(INSTALL_RINGS, (), REPORT_DEADLINE_S, file.dump())
+                except RpcError as error:
+                    log.info("cannot send the rings; will retry", node=address, reason=str(error))
 
     async def _enter_address(self, rings: Rings) -> None:
         """Put this node's new address in the rings, unless it still runs at the old one."""
@@ -176,6 +198,21 @@ def leads(node: Node) -> bool:
     if own and own not in node.follower.rings.members:
         return False  # it was removed
     return all(own < address or not one.peer.is_up for address, one in node.peers.known.items())
+
+
+def ring_handlers(world: World, node: Node) -> dict[str, Handler]:
+    """Return the handler for the rings that other keepers send."""
+
+    async def install(_: Session, __: tuple[Any, ...], data: bytes | memoryview) -> Reply:
+        try:
+            file = await world.threads.run(RingsFile.load, bytes(data))
+            await world.threads.run(install_rings, world, node, node.folder.rings, file)
+        except (RefusedError, RingFileError, DiskError) as error:
+            raise CallRefusedError(str(error)) from error
+        note_activity()
+        return Reply(None)
+
+    return {INSTALL_RINGS: Handler(install)}
 
 
 def install_rings(world: World, node: Node, folder: Path, file: RingsFile) -> None:

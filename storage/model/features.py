@@ -40,7 +40,7 @@ RECOVERY = ReleaseFeature("recovery", "0.4.0", Scope.PEER, "recoveries from a lo
 NODE_MOVES = ReleaseFeature(
     "node-moves", "0.5.0", Scope.PEER, "simultaneous address changes and checks for copied nodes"
 )
-"""The node reads `storage.node.routes`, and its hello has its number and address."""
+"""The node reads `storage.node.routes`, accepts rings that it is sent, and sends its address."""
 
 SHARDS = ReleaseFeature("shards", "0.3.0", Scope.CLUSTER, "sharded containers")
 TIERS = ReleaseFeature("tiers", "0.3.0", Scope.CLUSTER, "storage tiers and policy changes")

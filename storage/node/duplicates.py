@@ -57,5 +57,13 @@ def check_server(rings: Rings, address: str, hello: Hello) -> str:
     return f"the connection to {address} leads to another node, {hello.address}"
 
 
+def address_in(rings: Rings, hello: Hello) -> str:
+    """Return the address at which the rings expect the sender of a hello, or ""."""
+    number = rings.file.nodes.get(hello.address)  # None for a member that never had to join
+    if number == hello.number or (number is None and hello.address in rings.members):
+        return hello.address
+    return _listed_address(rings, hello.number)
+
+
 def _listed_address(rings: Rings, number: int) -> str:
     return next((at for at, listed in rings.file.nodes.items() if listed == number), "")

@@ -40,6 +40,7 @@ from storage.model.path import PathHasher
 from storage.model.timestamp import ZERO, HybridClock, process_id
 from storage.node.clock_history import keep_history, read_history
 from storage.node.clock_watch import ClockWatch
+from storage.node.duplicates import address_in
 from storage.node.features import ClusterFeatures, Survey
 from storage.node.following import RingFollower
 from storage.node.join_token import ROTATING
@@ -332,11 +333,13 @@ def node_handlers(node: Node, world: World, ask: Ask, survey: Survey) -> dict[st
     """
     exports = node.local.exports
 
-    async def stand(_: Session, arguments: tuple[Any, ...], __: bytes | memoryview) -> Reply:
+    async def stand(session: Session, arguments: tuple[Any, ...], _: bytes | memoryview) -> Reply:
         devices = node.local.commit_counts()
         wall_ns, latest_ms = world.clock.wall_ns(), node.clock.latest_ms
         past = node.past.of(arguments[0])
-        return Reply((devices, node.epochs.current, wall_ns, latest_ms, past))
+        # Nodes of 0.4.0 and older send no address, and accept no further field.
+        listed = [address_in(node.follower.rings, session.hello)] if session.hello.address else []
+        return Reply((devices, node.epochs.current, wall_ns, latest_ms, past, *listed))
 
     async def rings(_: Session, __: tuple[Any, ...], ___: bytes | memoryview) -> Reply:
         return Reply(None, node.follower.rings.file.dump())

@@ -44,7 +44,8 @@ STANDING = "node"
 The call takes the numbers of the caller's devices. The answer has the own devices of the node that
 is called (number → device id, commits), the epoch of its rings, its physical time in nanoseconds,
 the physical time of the latest timestamp that it knows in milliseconds, and what it remembers about
-the devices of the caller (in the same form as its own).
+the devices of the caller (in the same form as its own). If the caller's hello has an address, the
+answer ends with the caller's address according to those rings.
 """
 RINGS = "rings"
 """The method that returns a node's rings, as the bytes of their file."""
@@ -71,6 +72,7 @@ class Known:
         peer: the connections to it.
         devices: device number → device id, as it last reported.
         epoch: the epoch of its rings, as it last reported.
+        our_address: this node's address in those rings; empty if they have none, None if unknown.
         clock_ahead_s: how far its clock is ahead of ours.
         clock_offset_s: its time minus our monotonic time, which no jump of our clock changes.
         latest_ahead_s: how far the latest timestamp that it knows is ahead of our clock.
@@ -83,6 +85,7 @@ class Known:
     peer: Peer
     devices: dict[int, str] = field(default_factory=dict)
     epoch: int = 0
+    our_address: str | None = None
     clock_ahead_s: float = 0.0
     clock_offset_s: float = 0.0
     latest_ahead_s: float = 0.0
@@ -296,7 +299,7 @@ class Peers:
         asked_ns, asked_s = clock.wall_ns(), trio.current_time()
         try:
             reply = await known.peer.probe(STANDING, (self._own_devices(),), LOOK_DEADLINE_S)
-            held, epoch, wall_ns, latest_ms, past = reply.value
+            held, epoch, wall_ns, latest_ms, past, *listed = reply.value
             devices = self._trusted(known, held)
             if self._past is not None and past:
                 self._past.hear(parse_history(past))
@@ -313,6 +316,7 @@ class Peers:
             if known.epoch != epoch:
                 note_activity()
             known.epoch = int(epoch)
+            known.our_address = str(listed[0]) if listed else None
             known.is_met = True
             self._meetings.unpark_all()
         except (RpcError, AttributeError, TypeError, ValueError) as error:

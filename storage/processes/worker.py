@@ -44,6 +44,7 @@ from storage.auth.key_usage import KeyUsage
 from storage.auth.keys import AccessKey
 from storage.data_folder import StorageFolder
 from storage.device.probe import fail_deadly
+from storage.fleet.mover import ring_handlers
 from storage.fleet.recovery import recovery_handlers
 from storage.fleet.remote_replacement import replacement_handlers
 from storage.metrics import (
@@ -230,7 +231,7 @@ def node_server(
     handlers |= delivery_handlers(context.world, context.data)
     running = Running(context.world, context.data, context.config, node)
     handlers |= replacement_handlers(running) | recovery_handlers(running)
-    handlers |= administration_handlers(running)
+    handlers |= administration_handlers(running) | ring_handlers(context.world, node)
     tls = native_tls(context.config[NodesSettings], context.world.clock)
     divert = partial(_divert, context, channels)
     return RpcServer(context.world, node.peers.identity, handlers, settings, tls, divert)

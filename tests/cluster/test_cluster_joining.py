@@ -47,10 +47,10 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[RunningClou
         node.end()
 
 
-def is_whole(node: RunningCloud) -> bool:
-    """Return whether three devices have all their copies."""
+def is_whole(node: RunningCloud, devices: int = 3) -> bool:
+    """Return whether there are that many devices, and they have all their copies."""
     fleet = node.fleet()
-    is_at_rest = fleet["rings"]["stage"] == "rest" and len(fleet["devices"]) == 3
+    is_at_rest = fleet["rings"]["stage"] == "rest" and len(fleet["devices"]) == devices
     return is_at_rest and fleet["under_replicated"] == 0
 
 

@@ -1,4 +1,4 @@
-"""Real nodes get new addresses while volumes are attached, and have open segments."""
+"""Real nodes get new addresses, also while volumes are attached and have open segments."""
 
 import os
 import signal
@@ -6,6 +6,7 @@ import signal
 import pytest
 
 from tests.cloud.running_cloud import wait_for
+from tests.cloud.swift_client import SwiftClient, log_in
 from tests.cloud.volume_commands import is_refused, qemu_io, volume, writing_guest
 from tests.cluster.test_cluster_healing import FLAGS, PATIENCE_S, must
 from tests.cluster.test_cluster_joining import free_address, is_whole, nodes  # noqa: F401
@@ -23,7 +24,7 @@ def start_cluster(members):
         must(node, "node", "join", token, "--address", address, "--no-standby", "--no-compute")
     for node in others:
         node.start(*FLAGS)
-    wait_for(lambda: is_whole(first), PATIENCE_S)
+    wait_for(lambda: is_whole(first, len(members)), PATIENCE_S)
     return addresses
 
 
@@ -71,3 +72,21 @@ def test_all_nodes_are_killed_and_move_and_then_one_moves_back(nodes):  # noqa: 
     qemu_io(uris[2], "read -D 2 0 1M", "read -D 7 1M 1M")
     wait_for(lambda: nodes[0].atoll("durability").returncode == 0, PATIENCE_S)
     assert [node.surprises() for node in nodes] == [[], [], []]
+
+
+def test_one_of_two_nodes_moves(nodes):  # noqa: F811
+    staying, moving, _ = nodes
+    address, _ = start_cluster([staying, moving])
+    login, new = log_in(staying), free_address()
+    with SwiftClient(staying, login) as client:
+        assert client.put("/c").status == 201
+        assert client.put("/c/before", b"old").status == 201
+    assert moving.stop() == 0
+    must(moving, "node", "address", new)
+    moving.start(*FLAGS)
+    with SwiftClient(staying, login) as client:
+        wait_for(lambda: client.get("/c/before").body == b"old", PATIENCE_S)
+        wait_for(lambda: client.put("/c/after", b"new").status == 201, PATIENCE_S)
+    with SwiftClient(moving, login) as client:
+        assert client.get("/c/after").body == b"new"
+    assert {node["address"] for node in staying.fleet()["nodes"]} == {address, new}

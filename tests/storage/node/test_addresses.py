@@ -39,7 +39,7 @@ def little_work(monkeypatch):
 
 async def list_nodes(scene):
     """Enter the nodes' numbers in the rings, as joins do."""
-    nodes = {at: number for number, at in enumerate(OLD)}
+    nodes = {at: number for number, at in enumerate(OLD[: len(scene.cluster.machines)])}
     file = replace(scene.rings.file, cluster_id=IDENTITY.cluster_id, epoch=1, nodes=nodes)
     for member in scene.cluster.machines:
         write_rings(member.disk, DATA.rings, file)
@@ -84,6 +84,32 @@ def test_all_addresses_change_at_once(late):
             await worker.request(read_all)
 
     play(THREE, story)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("count", "is_late"), [(2, False), (3, False), (3, True)])
+def test_a_node_that_stays_learns_that_all_others_have_moved(count, is_late):
+    async def story(scene):
+        await list_nodes(scene)
+        (staying, *moving), hosts = scene.cluster.machines, scene.cluster.internet.hosts
+        if is_late:
+            staying.die()
+        moves = [*map("{}={}".format, OLD[1:count], NEW[1:])]
+        for member, new in zip(moving, NEW[1:], strict=False):
+            member.die()
+            set_address(member.disk, DATA.root, new, moves)
+            hosts[new] = hosts.pop(member.host.address)
+            member.host.address = new
+        await trio.sleep(10)  # until the connections to the old addresses have timed out
+        for member in moving:
+            member.is_dead = False
+        await scene.until(lambda: scene.rings.members == {OLD[0], *NEW[1:count]}, 30)
+        staying.is_dead = False
+        await scene.until(lambda: staying.rings.members == scene.rings.members, 30)
+        await trio.sleep(2)
+        await staying.workers[0].request(read_all)
+
+    play(Shape(count, 1, count, 1), story)
 
 
 @pytest.mark.slow
