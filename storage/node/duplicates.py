@@ -1,7 +1,8 @@
 """Detects two machines that claim to be the same node, as after a copy of its folder. Pure.
 
 Both would vote with the same devices, so two majorities would no longer have to overlap. The
-machine that the rings list keeps its place for as long as it answers.
+machine that the rings list keeps its place for as long as it answers. Once the rings list the other
+machine, the first one is displaced for good.
 """
 
 from __future__ import annotations
@@ -15,6 +16,8 @@ from storage.rpc.hello import Hello
 
 DUPLICATE = "two machines claim to be the same node"
 """The first words of a refusal. The refused node recognizes them, so they must not change."""
+DISPLACED = "has taken the place of"
+"""Marks a refusal that rests on newer rings, and so is final. It must not change either."""
 
 Connected = Callable[[str], Hello | None]
 """Given an address of the rings, returns the hello of the node there, if it is connected."""
@@ -41,8 +44,22 @@ def check_self(rings: Rings, connected: Connected, node: NodeIdentity) -> str:
     listed = _listed_address(rings, node.number)
     if not (listed and node.address) or node.address in rings.members:
         return ""
+    return check_displaced(node.address, listed)
+
+
+def check_returning(rings: Rings, hello: Hello) -> str:
+    """Return why a caller with older rings is no longer the node that they list, or ""."""
+    if not hello.address or hello.epoch is None or hello.epoch >= rings.file.epoch:
+        return ""
+    return check_displaced(hello.address, address_in(rings, hello))
+
+
+def check_displaced(address: str, listed: str | None) -> str:
+    """Return why a machine that is not moving must stop, given its node's latest address, or ""."""
+    if not listed or listed == address:
+        return ""
     return (
-        f"{DUPLICATE}: {listed} has taken the place of {node.address}; "
+        f"{DUPLICATE}: {listed} {DISPLACED} {address}; "
         "to use this machine again, run atoll node join with an empty data folder"
     )
 

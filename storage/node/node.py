@@ -215,7 +215,8 @@ async def open_node(
         intervals: how often to check for changes.
 
     Raises:
-        RefusedError: the files of the node contradict each other, or no device can be used.
+        RefusedError: the files of the node contradict each other, or no device can be used. Also,
+            at any time and in a group: another machine has this node's place.
         IndexFailedError: a new device's index does not exist yet.
     """
     check_kernels()
@@ -295,7 +296,7 @@ def _start_tasks(
         nursery.start_soon(keep_history, world, node.folder.clocks, time, intervals.nodes_s)
     node.peers.on_clock_change = watch.compare
     nursery.start_soon(node.local.run, intervals.devices_s, intervals.awaited_s)
-    nursery.start_soon(node.peers.run, intervals.nodes_s)
+    nursery.start_soon(partial(node.peers.run, intervals.nodes_s, may_refuse=True))
     nursery.start_soon(watch.run, time, intervals.nodes_s)
     nursery.start_soon(node.follower.run, intervals.rings_s)
     nursery.start_soon(spare_indexes, node.local, node.store.payloads.intakes)

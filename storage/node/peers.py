@@ -22,7 +22,16 @@ from atoll.ticking import note_activity, rest
 from atoll.world import World
 from ring import Device
 from storage.model.latency import Meter, PacketLoss, is_lossy
-from storage.node.duplicates import DUPLICATE, check_caller, check_self, check_server
+from storage.node.addresses import is_moving
+from storage.node.duplicates import (
+    DISPLACED,
+    DUPLICATE,
+    check_caller,
+    check_displaced,
+    check_returning,
+    check_self,
+    check_server,
+)
 from storage.placement.epochs import Epochs
 from storage.placement.node_file import NodeIdentity, rpc_address
 from storage.placement.rings import Rings
@@ -146,6 +155,8 @@ class Peers:
         self._epochs = epochs
         self._read_ahead = ReadAhead()
         self._rings: Rings | None = None
+        self._listed_epoch: int | None = None  # None while this node is moving
+        self._duplicate = ""  # outlives the connection that revealed it
         self._others: list[str] = []
         self._scopes: dict[str, trio.CancelScope] = {}
         self._changed = trio.Event()
@@ -168,6 +179,7 @@ class Peers:
             required=self._required(),
             number=self._node.number,
             address=self._node.address,
+            epoch=self._listed_epoch,
         )
 
     def _connected(self, address: str) -> Hello | None:
@@ -177,23 +189,42 @@ class Peers:
         return known.peer.hello if known and known.peer.is_up else None
 
     def _check_caller(self, hello: Hello) -> str:
-        rings = self._rings
-        return check_caller(rings, self._connected, hello.number, hello.address) if rings else ""
+        if (rings := self._rings) is None:
+            return ""
+        reason = check_returning(rings, hello)
+        return reason or check_caller(rings, self._connected, hello.number, hello.address)
 
     def _check_server(self, address: str, hello: Hello) -> str:
         return check_server(self._rings, address, hello) if self._rings else ""
 
     def refuse_duplicate(self) -> None:
         """Raise RefusedError if another machine is known to have this node's place."""
-        if self._rings and (reason := check_self(self._rings, self._connected, self._node)):
+        if reason := self._duplicate or self._check_self():
             raise RefusedError(reason)
         for known in self.known.values():
             if known.peer.refusal.startswith(DUPLICATE):
                 raise RefusedError(known.peer.refusal)
 
+    def _check_self(self) -> str:
+        rings, node = self._rings, self._node
+        if rings is None or node.address in rings.file.nodes:
+            return ""
+        return check_self(rings, self._connected, node)
+
+    def _check_answer(self, known: Known) -> str:
+        """Return why a node's latest answer means that this machine must stop, or ""."""
+        refusal, epoch = known.peer.refusal, self._listed_epoch
+        # A node with outdated rings refuses the successor too, but only one of the two must stop.
+        if refusal.startswith(DUPLICATE) and (epoch is None or DISPLACED in refusal):
+            return refusal
+        if epoch is not None and known.epoch > epoch:
+            return check_displaced(self._node.address, known.our_address)
+        return ""
+
     def follow(self, rings: Rings) -> None:
         """Learn from the rings which devices and nodes there are; called again on each change."""
         self._rings = rings
+        self._listed_epoch = None if is_moving(self._node, rings) else rings.file.epoch
         self._others = list(self._addresses())
         self.routes = {old: new for old, new in self.routes.items() if old in self._others}
         for number, device in rings.devices.items():
@@ -219,11 +250,13 @@ class Peers:
             while not all(at in self.known and self.known[at].is_met for at in self._addresses()):
                 await self._meetings.park()
 
-    async def run(self, interval_s: float = LOOK_INTERVAL_S) -> None:
+    async def run(self, interval_s: float = LOOK_INTERVAL_S, *, may_refuse: bool = False) -> None:
         """Stay connected to all nodes in the rings, until cancelled.
 
         Args:
             interval_s: how often each node is asked for its state.
+            may_refuse: whether to raise RefusedError as soon as another machine is known to have
+                this node's place. A process that only reports status does not.
         """
         async with trio.open_nursery() as nursery:
             while True:
@@ -231,7 +264,7 @@ class Peers:
                 addresses = self._addresses()
                 for address in [one for one in addresses if one not in self._scopes]:
                     self._scopes[address] = trio.CancelScope()
-                    nursery.start_soon(self._keep_in_touch, address, interval_s)
+                    nursery.start_soon(self._keep_in_touch, address, interval_s, may_refuse)
                 for address in [one for one in self._scopes if one not in addresses]:
                     self._scopes.pop(address).cancel()
                 await self._changed.wait()
@@ -245,7 +278,7 @@ class Peers:
                 found.setdefault(rpc_address(device), []).append(device)
         return found
 
-    async def _keep_in_touch(self, address: str, interval_s: float) -> None:
+    async def _keep_in_touch(self, address: str, interval_s: float, may_refuse: bool) -> None:
         """Keep the connections to a node open, and the replicas of its devices up to date."""
         with self._scopes[address]:
             check = partial(self._check_server, address)
@@ -258,6 +291,10 @@ class Peers:
                     nursery.start_soon(peer.run)
                     while True:
                         await self._look(address, known)
+                        reason = self._check_self() or self._check_answer(known)
+                        if reason and may_refuse:
+                            self._duplicate = reason
+                            raise RefusedError(reason)
                         await rest(interval_s)
             finally:
                 del self.known[address]

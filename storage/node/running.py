@@ -19,6 +19,7 @@ from atoll.errors import NotRunningError, OperatorError
 from atoll.registry import load_registry
 from atoll.supervisor.lock import holder
 from atoll.supervisor.node_list import read_nodes
+from atoll.together import together
 from atoll.world import World, real_world
 from storage.model.errors import StoreError
 from storage.model.index import IndexFailedError
@@ -103,7 +104,7 @@ def run_on_cloud(
 
     async def main() -> tuple[list[T], OperatorError | StoreError | None]:
         """Return the result or the error; raised through the nursery, it would become a group."""
-        async with open_node(world, folder.root, config, COMMAND_SLOT) as node:
+        async with together(), open_node(world, folder.root, config, COMMAND_SLOT) as node:
             node.store.guard = SiteGuard(node.store).check
             await node.peers.meet_all()
             await _follow_encryption(node)

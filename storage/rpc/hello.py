@@ -45,6 +45,7 @@ class Hello(NamedTuple):
         required: the names of the active cluster features, which the other side must support.
         number: that of its node; meaningful only with an address.
         address: that of its node; empty if it has not joined yet, or runs 0.4.0 or older.
+        epoch: that of its rings; None if it has none, is moving, or runs 0.4.0 or older.
     """
 
     cluster_id: str
@@ -58,6 +59,7 @@ class Hello(NamedTuple):
     required: frozenset[str] = frozenset()
     number: int = 0
     address: str = ""
+    epoch: int | None = None
 
 
 def announced_in(hello: Hello) -> Announcement:
@@ -78,7 +80,7 @@ def handshake_key(cluster_key: bytes) -> bytes:
 def pack_hello(hello: Hello) -> bytes:
     """Return a hello in its wire format."""
     appended = sorted(hello.features), hello.release, sorted(hello.required)
-    node = hello.number, hello.address
+    node = hello.number, hello.address, hello.epoch
     packed: bytes = msgpack.packb(
         (_MAGIC, hello.versions, *hello[:3], dict(hello.rings), hello.nonce, *appended, *node)
     )
@@ -110,6 +112,7 @@ def unpack_hello(data: bytes) -> Hello:
             side = infer_announcement(FEATURES, is_misnumbered=len(fields) > 7)
         required = frozenset(map(str, fields[9] if len(fields) > 9 else ()))
         number, address = (int(fields[10]), str(fields[11])) if len(fields) > 11 else (0, "")
+        epoch = int(fields[12]) if len(fields) > 12 and fields[12] is not None else None
     except (TypeError, ValueError, AttributeError, OverflowError) as error:
         raise ProtocolError("no hello") from error
     if not sound:
@@ -121,6 +124,7 @@ def unpack_hello(data: bytes) -> Hello:
         required=required,
         number=number,
         address=address,
+        epoch=epoch,
     )
 
 

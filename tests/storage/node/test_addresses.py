@@ -29,6 +29,7 @@ THREE = Shape(3, 1, 3, 1)
 OLD = [address_of(number) for number in range(3)]
 NEW = [f"10.0.1.{number + 1}:6200" for number in range(3)]
 NAMES = ["o0", "o1"]
+DISPLACED = f"{address_of(3)} has taken the place of {OLD[0]}"
 
 
 @pytest.fixture(autouse=True)
@@ -163,6 +164,25 @@ def copy_of_first(cluster):
     return copy
 
 
+def record_exits(scene):
+    """Return a dictionary that receives why each worker and keeper first refused to serve."""
+    exits = {}
+
+    def record(name, event):
+        if "RefusedError" in event and not name.startswith("disk"):
+            exits.setdefault(name, event)
+
+    scene.cluster.faults.note = record
+    return exits
+
+
+async def partition(scene, left, right):
+    """Split the network, and wait until the connections between its sides have timed out."""
+    links = {(a.host, b.host) for a in left for b in right}
+    scene.cluster.internet.change(links | {(b, a) for a, b in links})
+    await trio.sleep(10)
+
+
 async def expect_refusal(scene, *, reaches_original=True):
     await list_nodes(scene)
     original, copy = scene.cluster.machines[0], copy_of_first(scene.cluster)
@@ -202,8 +222,70 @@ def test_the_original_is_refused_after_a_copy_took_its_place():
             nursery.start_soon(copy.run)
             await scene.until(lambda: copy.host.address in scene.rings.members, 30)
             await trio.sleep(2)
-            with pytest.raises(RefusedError, match=f"{OLD[0]} has a copy .* {copy.host.address}"):
+            with pytest.raises(RefusedError, match=DISPLACED):
                 await start(original)
+            nursery.cancel_scope.cancel()
+
+    play(THREE, story)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_copy_up", [True, False])
+def test_a_running_original_stops_after_a_copy_took_its_place(is_copy_up):
+    async def story(scene):
+        await list_nodes(scene)
+        (original, *others), copy = scene.cluster.machines, copy_of_first(scene.cluster)
+        exits, peers = record_exits(scene), original.workers[0].node.peers
+        connections = [known.peer for known in peers.known.values()]
+        await partition(scene, [original], [copy, *others])
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(copy.run)
+            await scene.until(lambda: all(OLD[0] not in one.rings.members for one in others), 30)
+            if not is_copy_up:
+                copy.die()
+            await trio.sleep(10)
+            hellos = [peer.hello for peer in connections]
+            scene.cluster.internet.change(set())
+            await scene.until(lambda: exits.keys() == {"worker-0.0", "keeper-0"}, 15)
+            assert all(DISPLACED in reason for reason in exits.values())
+            assert [peer.hello for peer in connections] == hellos  # it never connected again
+            nursery.cancel_scope.cancel()
+
+    play(THREE, story)
+
+
+@pytest.mark.slow
+def test_an_original_stops_although_its_connections_survive_and_it_gets_no_rings(monkeypatch):
+    monkeypatch.setattr("storage.fleet.mover.install_rings", lambda *_: None)
+
+    async def story(scene):
+        await list_nodes(scene)
+        exits, copy = record_exits(scene), copy_of_first(scene.cluster)
+        file = with_new_address(scene.rings, read_node(copy.disk, DATA.root))
+        write_rings(scene.worker.machine.disk, DATA.rings, file)
+        await scene.until(lambda: DISPLACED in exits.get("worker-0.0", ""), 5)
+
+    play(THREE, story)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("split", "loser"), [(2, 0), (3, 3)])
+def test_only_one_machine_stops_when_a_partition_between_original_and_copy_ends(split, loser):
+    async def story(scene):
+        await list_nodes(scene)
+        exits, members = (
+            record_exits(scene),
+            [*scene.cluster.machines, copy_of_first(scene.cluster)],
+        )
+        await partition(scene, members[:split], members[split:])
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(members[3].run)
+            await trio.sleep(10)
+            assert not exits
+            scene.cluster.internet.change(set())
+            await trio.sleep(15)
+            assert exits.keys() == {f"worker-{loser}.0", f"keeper-{loser}"}
+            await members[3 - loser].workers[0].request(read_all)
             nursery.cancel_scope.cancel()
 
     play(THREE, story)

@@ -213,8 +213,9 @@ def test_what_is_no_hello(hello: Hello, at: int, value: int) -> None:
 
 
 def test_an_older_node_announces_no_address() -> None:
-    fields = msgpack.unpackb(pack_hello(HELLO._replace(nonce=bytes(32), number=2, address="a:1")))
-    assert fields[10:] == [2, "a:1"]
+    hello = HELLO._replace(nonce=bytes(32), number=2, address="a:1", epoch=7)
+    fields = msgpack.unpackb(pack_hello(hello))
+    assert fields[10:] == [2, "a:1", 7]
     assert not unpack_hello(msgpack.packb(fields[:10])).address
 
 
