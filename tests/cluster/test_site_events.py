@@ -240,6 +240,32 @@ def test_a_node_returns_after_the_tombstones_have_expired(tmp_path, local_shell)
     page.follow("The cluster goes on without it")
 
 
+def test_one_of_two_nodes_is_dead(tmp_path, local_shell):
+    """Follows the section of that name in replace-a-node.md."""
+    settings = f'[control]\nservices = ["identity"]\n{QUICK}'
+    one, two = (local_shell(tmp_path / name, settings) for name in ("one", "two"))
+    token = must(one, "atoll cluster init --name one --address 127.0.0.1").split()[-1]
+    must(one, "atoll up --detach")
+    must(two, f"atoll node join {token} --name two --address 127.0.0.2")
+    must(two, "atoll up --detach")
+    eventually(two, """atoll status --json | grep '"stage": "rest"'""")
+    eventually(two, aws("mb s3://kept"))
+    client = s3(two)
+    for name, body in OBJECTS.items():
+        client.put_object(Bucket="kept", Key=name, Body=body)
+    must(one, "atoll down")
+
+    with pytest.raises(client.exceptions.ClientError) as error:
+        client.get_object(Bucket="kept", Key="o10")
+    assert error.value.response["ResponseMetadata"]["HTTPStatusCode"] == 503
+    assert two.run("atoll node remove one --timeout 30")[0] == 2
+    must(two, "atoll cluster recover --yes")
+    eventually(two, aws("ls s3://kept"))
+    for name, body in OBJECTS.items():
+        assert client.get_object(Bucket="kept", Key=name)["Body"].read() == body
+    client.put_object(Bucket="kept", Key="after", Body=b"new")
+
+
 def test_a_survivor_without_tables_names_the_one_that_has_them(tmp_path, local_shell):
     settings = f'[control]\nservices = ["identity"]\n{QUICK}'
     shells = {name: local_shell(tmp_path / name, settings) for name in "abcd"}

@@ -18,6 +18,7 @@ from storage.simulation.operators import _add
 from storage.simulation.seeded import run_seeded
 
 CASES = {
+    "1 of 2": (Shape(2, 1, 2, 1), 1),
     "1 of 3": (Shape(3, 1, 3, 1), 1),
     "2 of 4": (Shape(4, 1, 3, 1, coded=(2, 2)), 2),
     "3 of 5": (Shape(5, 1, 3, 1, coded=(2, 2)), 3),
