@@ -26,6 +26,11 @@ async def prove_whole(running: Running, tell: Callable[[str], None]) -> None:
             return
         silent = f"; silent: {sorted(counts.silent)}" if counts.silent else ""
         line = f"{counts.short} partitions lack a copy or fragment{silent}"
+        if counts.lost and not counts.silent:
+            line += (
+                f"; lost objects: {counts.lost:,}; keep the old disks until you have uploaded "
+                "these objects again, or deleted them"
+            )
         if line != told:
             tell(line)
             told = line

@@ -339,7 +339,7 @@ class Reconstructor:
             if leaving is not None and (
                 is_misplaced or (number in leaving and finding not in _SETTLED)
             ):
-                is_misplaced &= not await self._relocate(fragment, number)
+                is_misplaced &= not await self._relocate(fragment, number, finding)
             report.misplaced += is_misplaced
 
         async def find_strays(
@@ -362,11 +362,11 @@ class Reconstructor:
                 return seen
             start = page[-1].key + b"\0"
 
-    async def _relocate(self, fragment: Fragment, number: int) -> bool:
+    async def _relocate(self, fragment: Fragment, number: int, finding: Finding) -> bool:
         key = fragment.prefix + fragment.write_id
         with isolate(f"fragments {key.hex()}"):
             async with self._writes.of(key), self._slots:
-                return await self._repairs.relocate(fragment, self._replicas[number])
+                return await self._repairs.relocate(fragment, self._replicas[number], finding)
         return False
 
     async def _named(self, policy: Policy, group: list[tuple[bytes, Fragment]]) -> set[bytes]:

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass
+from functools import partial
 
 from atoll.branch import Branch
 from atoll.log import get_logger
@@ -105,9 +106,11 @@ class HandoffReturn:
                     await self._return_ranges(policy, ranges, owners, obsolete, report)
                 report.foreign += attempt.has_failed
             # Digests omit damaged records, so the loop above can miss their ranges.
-            if obsolete and (damaged := await self._find_damaged_ranges(policy, foreign)):
+            if damaged := await self._find_damaged_ranges(policy, foreign):
                 with isolate(f"the damaged handoffs of policy {policy}", ReplicaFailedError):
-                    await self._drop_in_ranges(policy, damaged, obsolete, needs_all=True)
+                    if obsolete:
+                        await self._drop_in_ranges(policy, damaged, obsolete, needs_all=True)
+                    await self._return_damaged(policy, damaged, obsolete)
         return report
 
     async def drop_obsolete(self, obsolete: ObsoleteRecords) -> bool:
@@ -138,6 +141,60 @@ class HandoffReturn:
                 async for ours in pages:
                     is_clean &= await self._drop(policy, ours, obsolete, others, needed) is not None
         return is_clean
+
+    async def _return_damaged(
+        self, policy: int, ranges: set[int], obsolete: ObsoleteRecords | None
+    ) -> None:
+        """Hand on the damaged records that no voter can repair, since a drain waits for them."""
+        voters = self._placement.voters_of_objects(policy)
+        for owners, some in group_by_voters(sorted(ranges), voters):
+            async with aclosing(self._pages(policy, some)) as pages:
+                async for ours in pages:
+                    for copy in filter(_is_quarantined, ours):
+                        proof = partial(self._push_lost, policy, copy, owners, obsolete)
+                        if await self._collect(policy, [copy], proof):
+                            record = copy.record
+                            log.error(
+                                "an object is lost; none of its voters has an intact copy",
+                                object=f"{record.account}/{record.container}/{record.name}",
+                                device=self._local.number,
+                            )
+
+    async def _push_lost(
+        self, policy: int, copy: Copy, voters: Sequence[int], obsolete: ObsoleteRecords | None
+    ) -> bool:
+        """Copy a record whose payload no voter has; return whether they all have the record.
+
+        It may never have been acknowledged. So it replaces no record, and is copied only to a
+        minority, or to the one newcomer of a ring change.
+        """
+        prefix, others = object_prefix(policy, copy.name_hash), [self._replicas[n] for n in voters]
+
+        async def find_lacking() -> list[Replica] | None:
+            """Return the voters without this version; None if one has an intact or older copy."""
+            lacking = []
+            for voter in others:
+                record = await voter.read(reads.VERSION, prefix, copy.record.version_id)
+                if record is None:
+                    lacking.append(voter)
+                    continue
+                theirs = copy._replace(record=record)
+                if not _is_quarantined(theirs) or _is_news(copy, theirs):
+                    return None
+            return lacking
+
+        try:
+            lacking = await find_lacking()
+            if lacking is None or len(lacking) > max(1, len(voters) - majority(len(voters))):
+                return False
+            for voter in lacking:
+                if obsolete is None or await obsolete.may_copy(policy, copy, others):
+                    await copy_record(copy, policy, self._local, voter, self._duty)
+            if await find_lacking() != []:
+                return False
+        except (ReplicaFailedError, DiskError):
+            return False  # the next pass tries again
+        return await self._pass_on_notes(policy, [copy], voters)
 
     async def _find_damaged_ranges(self, policy: int, mask: bytes) -> set[int]:
         """Return the ranges in a mask that have damaged records, which no digest reveals."""
@@ -351,6 +408,10 @@ class HandoffReturn:
             return await self._collector.collect(candidates, proof)
         except (DeviceUnavailableError, CommitUnknownError):
             return 0
+
+
+def _is_quarantined(copy: Copy) -> bool:
+    return copy.record.location.where == Where.DAMAGED
 
 
 def _is_overlooked(copy: Copy) -> bool:

@@ -20,6 +20,7 @@ import trio
 
 from atoll.branch import Branch
 from atoll.cluster_time import ClusterTime
+from atoll.log import get_logger
 from storage.model.errors import UnavailableError
 from storage.model.fragments import (
     FRAGMENT_VERSION,
@@ -55,6 +56,7 @@ _RETURNED = Branch("fragments: one was brought back from a handoff")
 _DROPPED = Branch("fragments: those of a write that nothing names were removed")
 _RELOCATED = Branch("fragments: one of an undecided write was moved for a ring change")
 _LOST = Branch("fragments: too few are left to make the missing ones again")
+log = get_logger()
 
 
 class Pace(Protocol):
@@ -292,12 +294,15 @@ class Repairs:
             return Finding.UNSETTLED if await self._is_superseded(prefix, record) else Finding.LOST
         return Finding.WHOLE if count == len(numbers) else Finding.SHORT
 
-    async def relocate(self, fragment: Fragment, source: LocalReplica) -> bool:
+    async def relocate(self, fragment: Fragment, source: LocalReplica, finding: Finding) -> bool:
         """Move a fragment to its own device, whether or not its write counts; return if it went.
 
         Readers also ask that device, so a record that arrives later still finds the fragment.
 
         On cancel: it is on one of the two devices, or on both.
+
+        Args:
+            finding: what `settle` has just returned for the write.
         """
         debt, epoch = debt_of(fragment, source.number), self._epochs.current
         target = self._placement.fragments(debt.policy, debt.name_hash)[fragment.number]
@@ -308,6 +313,8 @@ class Repairs:
             return False
         copies = self._candidates(debt, {source.number}, fragment.number)
         with suppress(*FAILURES):
+            if fragment.is_damaged and finding is Finding.LOST:
+                return await self._drop_damaged_entry(fragment, source)
             if fragment.is_damaged:  # it has no data to lose
                 return bool(await self.collector.collect(copies, partial(self._is_unknown, debt)))
             if target in _holders(known, fragment.number) or await copy_fragment(
@@ -316,6 +323,32 @@ class Repairs:
                 _RELOCATED.reached()
                 return await self._remove_duplicates(copies, epoch)
         return False
+
+    async def _drop_damaged_entry(self, fragment: Fragment, source: LocalReplica) -> bool:
+        """Remove the index entry of a lost object's damaged fragment; return whether it went.
+
+        Its file stays in quarantine, and describes itself for a rescue without the index.
+        """
+        debt = debt_of(fragment, source.number)
+        try:
+            voters, records = await self._read_records(debt)
+        except UnavailableError:
+            return False
+        holders = _records_of_write(records, debt.write_id)
+
+        async def is_redundant() -> bool:
+            entries = await source.read(reads.FRAGMENTS, debt.prefix, debt.write_id)
+            return fragment in entries and len(holders) >= majority(len(voters))
+
+        candidates = self._candidates(debt, {source.number}, fragment.number)
+        if not await self.collector.collect(candidates, is_redundant):
+            return False
+        log.error(
+            "an object is lost; its damaged fragment stays in the device's quarantine",
+            object=f"{holders[0].account}/{holders[0].container}/{holders[0].name}",
+            device=source.number,
+        )
+        return True
 
     async def _spend_copy(self, size_bytes: int) -> None:
         self.made_bytes += size_bytes

@@ -113,3 +113,19 @@ async def test_a_damaged_fragment_is_dropped_only_if_no_voter_knows_its_write(au
             prefix = write.store.prefix("o")
             held = await write.replica(write.leaving).read(reads.FRAGMENTS, prefix, write_id)
             assert [one.is_damaged for one in held] == [True] * count
+
+
+async def test_a_damaged_fragment_of_a_lost_object_leaves_only_its_quarantined_file(autojump_clock):
+    async with misplaced_write() as write:
+        store, write_id = write.store, write.record.write_id
+        store.rot(write.leaving, write_id, 5, 100)
+        for number in write.own[:2]:
+            await write.replica(number).take([DropFragments(*write.name, write_id)], 5)
+        for leaving, count in ((None, 1), (set(), 1), ({write.leaving}, 0)):
+            report = await Keeper(store).sweep(leaving)
+            source = write.replica(write.leaving)
+            assert len(await source.read(reads.FRAGMENTS, store.prefix("o"), write_id)) == count
+        assert report.short == report.lost > 0
+        assert places(store, write.record) == {n: [write.own[n]] for n in (2, 3, 4)}
+        payloads = store.memory.devices[write.leaving].payloads
+        assert len(payloads.disk.entries(payloads.quarantine)) == 1
