@@ -51,6 +51,7 @@ class NodeFacts:
         held: for each of its devices, how many things it must hand on before it leaves.
         swept: the epoch at the start of the last sweep that found all fragments in place.
         announcement: its release and features; None while its keeper does not report.
+        full: its devices that are full or nearly full. The latter may refuse large payloads.
     """
 
     epoch: int
@@ -58,6 +59,7 @@ class NodeFacts:
     held: Mapping[int, int]
     swept: int = 0
     announcement: Announcement | None = THIS_RELEASE
+    full: frozenset[int] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,6 +103,11 @@ def next_step(
     elif file.stage is Stage.EMPTYING:
         waiting = _find_unreturned(rings, owners, nodes, gone)
     if waiting:
+        if full := full_receivers(rings, placement, nodes):
+            waiting += (
+                f"; device {min(full)} is full or nearly full, so delete data or grow its file "
+                "system if the change does not advance"
+            )
         return Step(waiting=waiting)
     after = _advance(file, placement.way, swaps=not find_older(nodes))
     return Step(_without_leavers(rings, after) if is_cancelled(file) else after)
@@ -151,6 +158,16 @@ def find_late(rings: Rings, placement: Placement, nodes: Mapping[str, NodeFacts 
                 silent = min(set(numbers) - current)
                 return f"some partitions lack a majority, because device {silent} is silent"
     return ""
+
+
+def full_receivers(
+    rings: Rings, placement: Placement, nodes: Mapping[str, NodeFacts | None]
+) -> set[int]:
+    """Return the devices whose lack of space may hold up the running change."""
+    full = {number for facts in nodes.values() if facts for number in facts.full}
+    if rings.file.stage is Stage.EMPTYING:  # it waits for every missing fragment, on any device
+        return full & {number for number, device in rings.intended.items() if device.weight}
+    return full & placement.joining
 
 
 def _without_leavers(rings: Rings, after: RingsFile) -> RingsFile:

@@ -157,6 +157,11 @@ def facts_of(report: Report) -> NodeFacts:
         },
         swept=int(_first(keepers, "swept", 0)),
         announcement=announced if any("rings" in one for one in keepers) else None,
+        full=frozenset(
+            int(status["device"])
+            for status in disks
+            if status.get("is_full") or space_in(status).is_nearly_full
+        ),
     )
 
 
