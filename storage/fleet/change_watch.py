@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Set
 
 import trio
 
 from atoll.errors import OperatorError
 from storage.fleet.preview import ask_reports
 from storage.fleet.progress import Narrator, reported_progress
-from storage.node.change import is_cancelled, next_step
+from storage.node.change import is_cancelled, is_partly_removed, next_step
 from storage.node.report import facts_of_all, keeper_status, roster_of
 from storage.node.running import Running
 from storage.placement.rings_file import RingsFile, Stage
@@ -19,8 +19,13 @@ CANCELLED = "the change was cancelled"
 Tell = Callable[[str], None]
 
 
-async def follow_change(running: Running, proposed: RingsFile, tell: Tell) -> None:
+async def follow_change(
+    running: Running, proposed: RingsFile, tell: Tell, removed: Set[int] = frozenset()
+) -> None:
     """Wait until the change has ended that some rings have started or queued.
+
+    Args:
+        removed: the devices that it removes.
 
     Raises:
         OperatorError: it was cancelled.
@@ -32,10 +37,15 @@ async def follow_change(running: Running, proposed: RingsFile, tell: Tell) -> No
     if proposed.queue and proposed.queue[-1].epoch == proposed.epoch:
         start, dequeued = await _wait_for_turn(running, proposed.epoch, tell), proposed.epoch
     former = None if start.stage in (Stage.REST, Stage.EMPTYING) else start.rings
-    # The rings may rest only for a moment before the next queued change starts.
-    while (rings := node.follower.rings).file.dequeued == dequeued:
+    while True:
+        rings = node.follower.rings
+        # The rings may rest only for a moment before the next queued change starts. But one that
+        # supersedes a round of a removal carries that removal on, even if it is cancelled.
+        is_removing = bool(removed & rings.devices.keys()) and removed.isdisjoint(rings.staying)
+        if rings.file.dequeued != dequeued and not (is_removing or is_partly_removed(rings)):
+            return
         is_back = rings.target is rings.by_name and rings.file.rings == former
-        if is_back or is_cancelled(rings.file):
+        if (is_back or is_cancelled(rings.file)) and not is_removing:
             raise OperatorError(CANCELLED)
         if rings.file.stage is Stage.REST and not rings.is_unfinished:
             return

@@ -259,12 +259,18 @@ def cancel(data: Path) -> None:
     All data stays where it was before that change.
     """
     from storage.fleet.removal import cancel_change
-    from storage.node.running import run_on_cloud
+    from storage.node.change import is_partly_removed
 
-    if request := run_on_cloud(data, cancel_change, CANCEL_DEADLINE_S):
-        click.echo(f'the queued change "{request.title}" is cancelled; earlier changes continue')
-    else:
+    async def run(running: Running) -> None:
+        if request := await cancel_change(running):
+            title = request.title
+            click.echo(f'the queued change "{title}" is cancelled; earlier changes continue')
+            return
         click.echo("the change is cancelled; what it had copied is removed in the background")
+        if is_partly_removed(running.node.follower.rings):
+            click.echo("an earlier removal of devices is already in effect, and continues")
+
+    _run(data, run, CANCEL_DEADLINE_S)
 
 
 @device_group.command("class")

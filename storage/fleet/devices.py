@@ -127,7 +127,7 @@ class Change:
         Raises:
             OperatorError: it was cancelled.
         """
-        await follow_change(self._running, self._proposed, tell)
+        await follow_change(self._running, self._proposed, tell, self._removed())
         # A stalled command can miss a cancellation, and must not call a device safe to remove.
         if self._removed() & self._node.follower.rings.staying:
             raise OperatorError(CANCELLED)

@@ -9,9 +9,10 @@ from atoll.log import get_logger
 from atoll.world import World
 from storage.fleet.mover import PASSING, install_rings, leads
 from storage.fleet.space import find_shortage
+from storage.node.change import find_late, full_receivers, is_partly_removed
 from storage.node.decisions import Decisions
 from storage.node.node import Node
-from storage.node.report import Ask, ask_nodes, devices_up, spaces_of
+from storage.node.report import Ask, ask_nodes, devices_up, facts_of_all, spaces_of
 from storage.placement.rings import Rings
 from storage.placement.rings_file import Stage
 
@@ -42,7 +43,7 @@ class QueueDuty:
         follower = self._node.follower
         while True:
             changed, rings = follower.changed, follower.rings
-            is_due = rings.file.queue and rings.file.stage is Stage.REST and not rings.is_unfinished
+            is_due = _is_due(rings)
             while is_due and not changed.is_set():
                 try:
                     self.obstacle = await self._start(rings) if leads(self._node) else ""
@@ -60,14 +61,20 @@ class QueueDuty:
         from storage.node.planning import NS_PER_HOUR, with_follow_ups
 
         node, threads, request = self._node, self._world.threads, rings.file.queue[0]
-        reports = (await ask_nodes(node.identity, rings, node.peers, self._ask)).values()
-        dead = rings.devices.keys() - devices_up(reports)
+        reports = await ask_nodes(node.identity, rings, node.peers, self._ask)
+        supersedes = rings.file.stage is Stage.FILLING
+        if supersedes:
+            nodes, placement = facts_of_all(reports), node.placement
+            if not full_receivers(rings, placement, nodes) or find_late(rings, placement, nodes):
+                return ""
+        dead = rings.devices.keys() - devices_up(reports.values())
         now_hours, reason = self._world.clock.wall_ns() / NS_PER_HOUR, ""
         try:
             plan = await threads.run(plan_next, rings, now_hours, node.store.hasher, dead)
-            if not request.is_forced:
+            if not (request.is_forced or supersedes):  # a full device must not block its own relief
                 whole = await threads.run(with_follow_ups, plan, now_hours, dead)
-                reason = find_shortage(*await moving_bytes(node, whole), spaces_of(reports))
+                spaces = spaces_of(reports.values())
+                reason = find_shortage(*await moving_bytes(node, whole), spaces)
         except OperatorError as error:
             reason = str(error)
         if reason:
@@ -80,3 +87,17 @@ class QueueDuty:
             log.info("queued ring change started", change=request.title)
             install_rings(self._world, node, node.folder.rings, plan.file)
         return ""
+
+
+def _is_due(rings: Rings) -> bool:
+    """Return whether the first queued change may start.
+
+    The later rounds of a removal cannot be cancelled. So a new device may supersede one that lacks
+    space, as long as no voter or fragment has moved in it.
+    """
+    file = rings.file
+    if not file.queue:
+        return False
+    if file.stage is Stage.FILLING:
+        return file.queue[0].added is not None and is_partly_removed(rings)
+    return file.stage is Stage.REST and not rings.is_unfinished

@@ -14,7 +14,7 @@ from storage.fleet.change_watch import LOOK_INTERVAL_S, Tell
 from storage.fleet.devices import Change, QueueableChange
 from storage.fleet.progress import step_text
 from storage.model.features import CHANGE_QUEUE
-from storage.node.change import cancel, find_late, step_back
+from storage.node.change import cancel, find_late, is_follow_up, step_back
 from storage.node.decisions import Decisions
 from storage.node.planning import keep_numbers, remove_devices
 from storage.node.report import ask_nodes, ask_supervisor, devices_up, facts_of_all
@@ -102,10 +102,17 @@ async def cancel_change(running: Running) -> ChangeRequest | None:
         OperatorError: there is none, or it has gone too far.
     """
     while True:
-        file = running.node.follower.rings.file
+        rings = running.node.follower.rings
+        file = rings.file
         if file.queue:
             if await _decide(running, replace(file, epoch=file.epoch + 1, queue=file.queue[:-1])):
                 return file.queue[-1]
+        elif is_follow_up(rings):
+            raise OperatorError(
+                "the change cannot be cancelled, because it completes a removal of devices, or a "
+                "change of classes or policies, that is already in effect; if a removal lacks "
+                "space, delete data or run atoll device add"
+            )
         elif file.stage is Stage.REST:
             raise OperatorError("the rings are not changing")
         elif (cancelled := cancel(file)) is None:

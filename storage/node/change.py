@@ -34,7 +34,7 @@ from dataclasses import dataclass, replace
 from atoll.features import Announcement, find_obstacle
 from storage.model.features import HEALING, THIS_RELEASE
 from storage.placement.node_file import rpc_address
-from storage.placement.rings import Rings
+from storage.placement.rings import ACCOUNTS, Rings
 from storage.placement.rings_file import RingsFile, Stage
 from storage.placement.voters import Placement, Way
 from storage.proxy.agreement.quorum import majority
@@ -92,6 +92,8 @@ def next_step(
     file = rings.file
     if file.stage is Stage.REST:
         return Step()
+    if placement.epoch > file.epoch:
+        return Step()  # newer rings arrived while the caller fetched the reports
     if placement.joining.intersection(gone) and (back := step_back(file)):
         return Step(back)  # a dead newcomer must not count towards the size of majorities
     waiting = find_late(rings, placement, nodes)
@@ -133,6 +135,24 @@ def cancel(file: RingsFile) -> RingsFile | None:
 def is_cancelled(file: RingsFile) -> bool:
     """Return whether the rings are cleaning up after `cancel`."""
     return file.stage is Stage.EMPTYING and not file.joined
+
+
+def is_follow_up(rings: Rings) -> bool:
+    """Return whether the change only continues an earlier one, and would restart if cancelled."""
+    current = {one.id: one for one in rings.by_name[ACCOUNTS].devices if one and not one.leaving}
+    desired = {number: one for number, one in rings.intended.items() if not one.leaving}
+    return rings.is_unfinished and current == desired
+
+
+def is_partly_removed(rings: Rings) -> bool:
+    """Return whether devices that an earlier change began to remove still have partitions."""
+    return any(
+        device.id in row
+        for name in rings.by_name.keys() - rings.frozen
+        for device in rings.by_name[name].devices
+        if device and device.leaving
+        for row in rings.by_name[name].rows
+    )
 
 
 def find_older(nodes: Mapping[str, NodeFacts | None]) -> str:

@@ -29,7 +29,7 @@ from storage.placement.device_classes import meta_with
 from storage.placement.node_file import rpc_address
 from storage.placement.out_marks import unmark
 from storage.placement.rings import Rings
-from storage.placement.rings_file import RingsFile
+from storage.placement.rings_file import RingsFile, Stage
 from storage.placement.weights import Weight, auto_word, set_weights
 
 QUEUE_LENGTH_MAX = 16
@@ -69,14 +69,19 @@ def with_requested_policies(rings: Rings, request: ChangeRequest, now_hours: flo
 def plan_next(
     rings: Rings, now_hours: float, hasher: PathHasher | None, dead: Collection[int] = ()
 ) -> Plan:
-    """Plan the first queued change of rings at rest; raises as `plan_change`."""
+    """Plan the first queued change; raises as `plan_change`.
+
+    In FILLING it supersedes the running change, so `find_late` must have found nobody.
+    """
+    supersedes = rings.file.stage is Stage.FILLING
     request, *others = rings.file.queue
     plan = plan_change(
         with_requested_policies(rings, request, now_hours),
         rings.file.cluster_id,
         partial(apply_request, request, rings),
         now_hours,
-        dead=dead if request.removed else (),
+        dead=dead if request.removed or supersedes else (),
+        supersedes=supersedes,
         hasher=hasher,
     )
     return replace(plan, file=replace(plan.file, queue=tuple(others), dequeued=request.epoch))
