@@ -113,7 +113,12 @@ def add(
     """
     from atoll.data_folder import DataFolder
     from storage.data_folder import StorageFolder
-    from storage.fleet.devices import DeviceSpec, add_device, prepare_device
+    from storage.fleet.devices import (
+        DeviceSpec,
+        add_device,
+        prepare_device,
+        refuse_repeated_addition,
+    )
     from storage.fleet.preview import ask_spaces
     from storage.node.report import ask_supervisor
 
@@ -128,6 +133,8 @@ def add(
         )
         spaces = await ask_spaces(running) if weight is None else None
         number, change = add_device(running, location, spaces)
+        if not preview:
+            refuse_repeated_addition(running, number)
         path = StorageFolder(running.data).device(number)
 
         def prepare() -> None:

@@ -28,6 +28,7 @@ from storage.node.change_queue import (
     check_capacity,
     enqueue,
     last_policies,
+    pending_additions,
     rings_after_queue,
     with_requested_policies,
 )
@@ -286,6 +287,23 @@ def add_device(
     change = QueueableChange(running, request, rings)
     change.new_spaces[number] = space
     return number, change
+
+
+def refuse_repeated_addition(running: Running, number: int) -> None:
+    """Refuse a new device without a folder while another one is being added to this node.
+
+    An operator who repeats an interrupted command would otherwise add a folder on the system disk.
+
+    Raises:
+        OperatorError: that is the case.
+    """
+    node, path = running.node, StorageFolder(running.data).device(number)
+    pending = [one for one in pending_additions(node.follower.rings) if node.identity.owns(one)]
+    if pending and path.name not in running.world.disk.entries(path.parent):
+        raise OperatorError(
+            f"device {pending[-1].id} is still being added to this node, and atoll status shows "
+            f"its progress; to add another disk, first mount it at {path}"
+        )
 
 
 async def change_weight(running: Running, number: int, value: float | None) -> tuple[float, Change]:

@@ -10,10 +10,11 @@ from collections.abc import Collection
 from dataclasses import replace
 from functools import partial
 
-from ring import RingInputError
+from ring import Device, RingInputError
 from ring.builder import Builder
 from storage.model.path import PathHasher
 from storage.model.policies import Policies
+from storage.node.change import is_cancelled
 from storage.node.planning import (
     Plan,
     edit_devices,
@@ -28,7 +29,7 @@ from storage.placement.change_request import ChangeRequest
 from storage.placement.device_classes import meta_with
 from storage.placement.node_file import rpc_address
 from storage.placement.out_marks import unmark
-from storage.placement.rings import Rings
+from storage.placement.rings import ACCOUNTS, Rings
 from storage.placement.rings_file import RingsFile, Stage
 from storage.placement.weights import Weight, auto_word, set_weights
 
@@ -114,6 +115,15 @@ def last_policies(rings: Rings) -> Policies:
     """Return the storage policies as they will be after all queued changes."""
     files = [request.policies for request in rings.file.queue if request.policies]
     return Policies.load(files[-1]) if files else rings.policies
+
+
+def pending_additions(rings: Rings) -> list[Device]:
+    """Return the devices that the running and the queued changes add."""
+    has_switched = rings.file.stage is Stage.EMPTYING and not is_cancelled(rings.file)
+    former = (rings.other if has_switched else rings.by_name)[ACCOUNTS].devices
+    numbers = rings.staying - {device.id for device in former if device and not device.leaving}
+    queued = [request.added for request in rings.file.queue if request.added]
+    return [rings.intended[number] for number in sorted(numbers)] + queued
 
 
 def check_capacity(file: RingsFile) -> None:
