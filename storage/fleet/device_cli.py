@@ -374,7 +374,7 @@ def _show(facts: dict[str, object], preview: Preview, as_json: bool) -> None:
         f"copies  never fewer than {preview.copies_min}",
     ]
     if preview.is_queued:
-        lines.append("starts  after the earlier changes; its space is checked then")
+        lines.append("starts  after the earlier changes; existing devices' space is checked then")
     if preview.shortage:
         lines.append(f"space   {preview.shortage}")
     rows = [

@@ -165,9 +165,12 @@ class QueueableChange(Change):
         super().__init__(running, partial(apply_request, request, rings), start, dead=dead)
 
     async def preview(self) -> Preview:
-        """See `Change`. The space that earlier changes will leave is not known."""
+        """See `Change`. The space that earlier changes will leave is not known.
+
+        A new device is checked now, because it has no disk process to ask when its turn comes.
+        """
         if self._seen.file.is_busy:
-            return replace(await self._estimate({}), is_queued=True)
+            return replace(await self._estimate(self.new_spaces), devices=(), is_queued=True)
         return await super().preview()
 
     def _removed(self) -> set[int]:

@@ -6,7 +6,8 @@ import pytest
 import trio
 
 from atoll.errors import OperatorError
-from storage.fleet import device_cli, mover
+from storage.device.space import DeviceSpace
+from storage.fleet import device_cli, devices, mover
 from storage.node import report
 from storage.node.change import Step
 from storage.simulation import machine
@@ -32,6 +33,19 @@ def device_add(monkeypatch):
             await tasks[0](running)
 
     return run
+
+
+def test_a_disk_that_is_too_small_is_not_queued(device_add, monkeypatch):
+    monkeypatch.setattr(devices, "measure_new_folder", lambda *_: DeviceSpace("new", 100, 100))
+
+    async def story(running):
+        await set_class(running, 0)
+        with pytest.raises(OperatorError, match="device 4 would run out of space"):
+            await device_add(running)
+        await device_add(running, "--force")
+        assert [one.title for one in running.node.follower.rings.file.queue] == ["add device 4"]
+
+    command(story)
 
 
 @pytest.mark.parametrize("is_queued", [False, True])
