@@ -91,6 +91,11 @@ class ChangeFeed:
             sum(page.length for page in pages.values()) // copies,
         )
 
+    async def last_key(self) -> bytes:
+        """Return the greatest key in the logs. Unlike `read`, this opens no log."""
+        pages = await self._voters.read_each(lambda replica: replica.read(reads.CHANGES, b"", 0))
+        return max((page.last for page in pages.values()), default=b"")
+
     async def clear(self, changes: Iterable[tuple[bytes, Sequence[int]]]) -> None:
         """Remove keys from the logs of some devices. One that stays is only copied again."""
         keys: dict[int, list[bytes]] = {}

@@ -151,7 +151,8 @@ class Operations:
                 elif old.role is Role.STANDBY:
                     keeps_from_ms, complete_ms = old.keeps_from_ms, old.complete_ms
             link = offer.accounts, offer.cluster_id, offer.url, offer.ca_pem, site.seal(secret)
-            new = SiteRecord(Role.JOINING, site.now_ms(), *link)
+            # An earlier attempt may have found a later write in the logs, and then closed them.
+            new = SiteRecord(Role.JOINING, max(site.now_ms(), old.since_ms), *link)
             if is_same_pair:  # a new token must not hide that either site was restored
                 new = new._replace(mark=old.mark, proposed=old.proposed)
                 if not old.has_standby:

@@ -158,7 +158,7 @@ class SiteDuty:
             "role": Role.STANDBY,
             "keeps_from_ms": first_ms,
             # Only writes up to this time are set aside, and other clocks may be ahead of this one.
-            "since_ms": max(site.now_ms(), site.store.clock.latest_ms, last_ms),
+            "since_ms": max(site.now_ms(), site.store.clock.latest_ms, last_ms, record.since_ms),
             "checkpoint": Checkpoint(),
             "scan": ScanPosition(),
         }
@@ -181,7 +181,7 @@ class SiteDuty:
     async def _uncopied_period(self, record: SiteRecord) -> tuple[int | None, int]:
         """Return the times of the first write that the other site may lack, and the last logged."""
         if not record.checkpoint.time_ms:
-            return record.keeps_from_ms, 0
+            return record.keeps_from_ms, milliseconds(await self._feed.last_key())
         page = await self._feed.read(record.checkpoint, b"", record.accounts)
         first_ms = record.keeps_from_ms
         if page.coverage is Coverage.COMPLETE:

@@ -13,7 +13,7 @@ from storage.auth.users_file import User
 from storage.model.container import IMPORT
 from storage.model.errors import ContainerMissingError
 from storage.model.mutation import UpdateChangeLog
-from storage.node.site_record import Role, SiteRecord, update_site
+from storage.node.site_record import Checkpoint, Role, SiteRecord, update_site
 from storage.s3.encryption.keyring import Keyring
 from storage.s3.encryption.node_keys import install_keys
 from storage.s3.iam.store import DirectoryStore
@@ -280,3 +280,27 @@ async def test_a_slow_keeper_sets_the_last_writes_aside(
     monkeypatch.setattr(Site, "now_ms", lambda site: now_ms(site) - 8000 * (site is former.site))
     await former.follow(primary)
     assert await recovered(former) == {"both": b"only here"}
+
+
+@pytest.mark.parametrize("is_repeated", [False, True])
+async def test_a_write_from_a_fast_clock_is_set_aside_without_a_checkpoint(
+    sites, monkeypatch, is_repeated, autojump_clock
+):
+    a, b = sites
+    await b.follow(a)
+    await b.operations.promote()
+    await a.put("both", b"only here")
+    await trio.sleep(0.1)
+    await b.put("both", b"later")
+    now_ms = Site.now_ms
+    monkeypatch.setattr(Site, "now_ms", lambda site: now_ms(site) - 9000 * (site is a.site))
+    monkeypatch.setattr(type(a.store.clock), "latest_ms", 0)  # another node took the write
+    if is_repeated:  # the first attempt closes the logs, but compares nothing
+        with monkeypatch.context() as patch:
+            patch.setattr("storage.sites.follower.Follower.run", lambda _: trio.sleep_forever())
+            await a.operations.follow(await a.examine(b, await b.operations.invite(())))
+            await trio.sleep(1)
+    else:
+        await update_site(b.store, lambda record: record._replace(checkpoint=Checkpoint()))
+    await a.follow(b)
+    assert await recovered(a) == {"both": b"only here"}
