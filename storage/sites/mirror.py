@@ -153,8 +153,10 @@ class Mirror:
         if container is None or not container.is_read_only:
             raise ContainerMissingError(subject.container)
         remote = None if state.value is None else ObjectRecord(*state.value)
-        if not is_quick and stored is not None and _is_applied(remote, stored):
-            await self._versions.relist(container, stored)
+        if stored is not None and _is_applied(remote, stored):
+            # A quick attempt can follow one that was cancelled, or whose keeper died.
+            repair = self._versions.ensure_listed if is_quick else self._versions.relist
+            await repair(container, stored)
         if stored is not None and stored.is_visible:
             if (state.changed if remote is None else remote.created) < stored.created:
                 await self.recovery.keep(container, stored, is_unknown=True)
