@@ -21,7 +21,7 @@ from storage.model.lock import COMPLIANCE, MODE, protects, retained_until_s
 from storage.model.object import ObjectRecord
 from storage.model.reserved import SYSTEM_ACCOUNT
 from storage.model.sites import Subject, is_followed
-from storage.model.timestamp import ZERO
+from storage.model.timestamp import ZERO, Timestamp
 from storage.proxy.agreement.key_locks import KeyLocks
 from storage.proxy.hidden_containers import purge_bucket
 from storage.s3.configuration import Configurations
@@ -53,6 +53,18 @@ class Failure(NamedTuple):
 
     kind: type[Exception]
     message: str = ""
+
+
+class _Stored(NamedTuple):
+    """What this site has of a version.
+
+    Attributes:
+        record: None also for a version that an interrupted copy left in an earlier bucket.
+        changed: the timestamp of the record that a write must replace, in whichever bucket.
+    """
+
+    record: ObjectRecord | None = None
+    changed: Timestamp = ZERO
 
 
 def take_failure(attempt: ItemAttempt) -> Failure | None:
@@ -104,7 +116,7 @@ class Mirror:
             versions = [s for s in free if s.name and s.account != SYSTEM_ACCOUNT]
             with self._site.request():
                 stored = dict(zip(versions, await gather(self._stored, versions), strict=True))
-            wanted = [(s, r.created if r and r.is_visible else b"") for s, r in stored.items()]
+            wanted = [(s, r.created if r and r.is_visible else b"") for s, (r, _) in stored.items()]
             if is_hot:
                 fetched = [await self._primary.whole_state(*item) for item in wanted]
             else:
@@ -126,15 +138,18 @@ class Mirror:
             self._busy.difference_update(free)
         return results
 
-    async def _stored(self, subject: Subject) -> ObjectRecord | None:
+    async def _stored(self, subject: Subject) -> _Stored:
         container = await self._store.recent_container(subject.account, subject.container)
-        return await self._store.trace_object(container, *subject[2:]) if container else None
+        record = await self._store.trace_object(container, *subject[2:]) if container else None
+        if container is None or record is None:
+            return _Stored()
+        is_leftover = record.is_visible and record.container_id != container.id
+        return _Stored(None if is_leftover else record, record.changed)
 
-    async def _version(
-        self, subject: Subject, stored: ObjectRecord | None, state: State, is_quick: bool
-    ) -> None:
+    async def _version(self, subject: Subject, here: _Stored, state: State, is_quick: bool) -> None:
         if state.error:
             raise SourceError(f"the primary cannot read it: {state.error}")
+        stored, replaces = here
         parent = Subject(subject.account, subject.container)
         if not state.container:
             # It may exist again by the time its own change is applied, and then stays here.
@@ -166,8 +181,7 @@ class Mirror:
             await self.recovery.keep(container, stored)
             if not stored.is_null:
                 await self._versions.forget(container, stored)
-                stored = None
-        replaces = stored.changed if stored else ZERO
+                replaces = ZERO
         if remote is None:
             if state.deleted and replaces < state.changed:
                 await self._versions.add_tombstone(container, subject, state, replaces)

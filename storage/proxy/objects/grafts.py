@@ -139,12 +139,13 @@ class Grafts:
         if ballot is not None:
             lineage = lineage_after(held, timestamp)
             record = record._replace(system={**record.system, LINEAGE: lineage})
+        expected = head if record.is_visible else held
         ask = PutObject(
             target.name.policy,
             target.name.hash,
             record,
             payload,
-            head.changed if head is not None and record.is_visible else ZERO,
+            expected.changed if expected is not None and expected.is_visible else ZERO,
             null_id(sight) if has_versions else None,
             ballot=b"" if ballot is None else ballot.timestamp,
         )
@@ -157,10 +158,11 @@ class Grafts:
 def _rows(target: Target, record: ObjectRecord, sight: Sight, has_versions: bool) -> list[PutRow]:
     head, held = sight.standing.head, sight.version
     if not record.is_visible:
-        return [target.rows.removed(record.created, record.changed)]
-    if head is None or head.created < record.created:
+        rows = [target.rows.removed(record.created, record.changed)]
+    elif head is None or head.created < record.created:
         return rows_of_current(target, record, sight if has_versions else None)
-    rows = [target.rows.version(record)]
-    if held is not None and held.is_visible:
+    else:
+        rows = [target.rows.version(record)]
+    if held is not None and held.is_visible and held.created != record.created:
         rows.append(target.rows.removed(held.created, record.changed))
     return rows

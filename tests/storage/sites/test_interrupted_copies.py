@@ -14,6 +14,8 @@ from tests.storage.sites.two_sites import VERSIONED
 pytestmark = pytest.mark.slow
 sites = test_standby.sites
 
+BUCKET = "AUTH_test", "photos"
+
 
 @asynccontextmanager
 async def interrupted(standby, name="key", kind=PutObject):
@@ -64,3 +66,25 @@ async def test_a_comparison_does_not_rewrite_rows(sites, monkeypatch, autojump_c
     await b.operations.rescan()
     await b.catch_up()
     b.store.relist.assert_not_called()
+
+
+@pytest.mark.parametrize("is_versioned", [False, True])
+@pytest.mark.parametrize("is_deleted", [False, True])
+async def test_a_record_of_an_earlier_bucket_counts_as_absent(
+    sites, is_versioned, is_deleted, autojump_clock
+):
+    a, b = sites
+    if is_versioned:
+        await a.call("PutBucketVersioning", **VERSIONED)
+    await b.follow(a)
+    async with interrupted(b):
+        version = (await a.call("PutObject", "key", Body=b"old")).get("VersionId", "null")
+    await a.call("DeleteObject", "key", VersionId=version)
+    await a.call("DeleteBucket")
+    await b.store.containers.delete(*BUCKET)  # it seems to be empty
+    await a.call("CreateBucket")
+    await a.put("key", b"new")
+    if is_deleted:
+        await a.call("DeleteObject", "key")
+    b.restart_keeper()
+    await assert_equal(a, b)
