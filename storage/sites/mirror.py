@@ -161,6 +161,8 @@ class Mirror:
                 )
                 await self.recovery.keep(former, stored, is_unknown=is_unknown)
                 await self._remove(former, stored)
+            elif former is not None and is_copy:
+                await self._apply_deletion(former, is_quick)
             return
         if self._applied.get(parent, b"") < state.container:
             await self._settings(parent, is_quick, state.container)
@@ -190,6 +192,20 @@ class Mirror:
             raise PostponedError
         local = remote._replace(container_id=container.id)
         await self._versions.copy(self._primary, state, local, replaces)
+
+    async def _apply_deletion(self, bucket: ContainerRecord, is_quick: bool) -> None:
+        """Delete a bucket ahead of its log entry, because a minority may have a copy in it.
+
+        That copy would otherwise spread, if the primary creates the bucket again meanwhile.
+        """
+        if is_quick:
+            raise PostponedError
+        subject = Subject(bucket.account, bucket.name)
+        state = await state_of(self._primary, subject)
+        if state.value is None and state.changed < bucket.written:
+            return  # the primary has lost it, so a comparison must set its versions aside
+        if state.value is not None or await self._settings(subject, is_quick) != state.changed:
+            raise PostponedError  # it exists again, so the next attempt gets the version's state
 
     async def _revise(
         self, container: ContainerRecord, stored: ObjectRecord, remote: ObjectRecord | None

@@ -7,14 +7,29 @@ import pytest
 import trio
 
 from storage.model.mutation import PutObject
+from storage.model.object import NULL_VERSION
+from storage.model.sites import Subject, is_following
+from storage.sites.mirror import Failure, Mirror, PostponedError
 from tests.storage.sites import test_standby
 from tests.storage.sites.test_standby import assert_equal
-from tests.storage.sites.two_sites import VERSIONED
+from tests.storage.sites.two_sites import VERSIONED, two_sites
 
 pytestmark = pytest.mark.slow
 sites = test_standby.sites
 
 BUCKET = "AUTH_test", "photos"
+
+
+@pytest.fixture
+async def replicated_sites():
+    async with two_sites(devices=3, replicas=3) as (a, b):
+        await a.call("CreateBucket")
+        yield a, b
+
+
+def fail_only(site, failed):
+    for number, device in site.s3.memory.devices.items():
+        device.replica.failed = "it is away" if number == failed else None
 
 
 @asynccontextmanager
@@ -88,3 +103,45 @@ async def test_a_record_of_an_earlier_bucket_counts_as_absent(
         await a.call("DeleteObject", "key")
     b.restart_keeper()
     await assert_equal(a, b)
+
+
+async def test_a_minority_copy_does_not_enter_the_next_bucket(
+    replicated_sites, monkeypatch, autojump_clock
+):
+    async def delay_bucket(mirror, subjects, **options):
+        results = await update(mirror, [subject for subject in subjects if subject.name], **options)
+        return dict.fromkeys(subjects, Failure(PostponedError)) | results
+
+    (a, b), update = replicated_sites, Mirror.update
+    await b.follow(a)
+    async with interrupted(b):
+        await a.put("key")
+    fail_only(b, 0)
+    await a.call("DeleteObject", "key")
+    await a.call("DeleteBucket")
+    with monkeypatch.context() as patch:
+        patch.setattr(Mirror, "update", delay_bucket)
+        b.restart_keeper()
+        await trio.sleep(5)
+        await a.call("CreateBucket")
+    await b.catch_up()
+    fail_only(b, 1)
+    assert await b.store.object(await b.store.container(*BUCKET), "key") is None
+
+
+async def test_a_retry_spares_a_bucket_that_the_primary_has_lost(
+    sites, monkeypatch, autojump_clock
+):
+    a, b = sites
+    await a.put("last copy")
+    await b.follow(a)
+    for method in ("container", "trace_container"):
+        find = getattr(a.store, method)
+
+        async def lose(*names, find=find):
+            return None if names == BUCKET else await find(*names)
+
+        monkeypatch.setattr(a.store, method, lose)
+    is_following.set(True)
+    await b.duty._follower._mirror.update([Subject(*BUCKET, "key", NULL_VERSION)], is_quick=False)
+    assert await b.keys() == ["last copy"]
