@@ -330,6 +330,9 @@ class Mirror:
             with self._site.request():
                 await store.delete_container(account, name, container.is_same_generation)
                 await purge_bucket(store, container)
+        elif container is None and deleted != ZERO and await store.accounts.find(account):
+            with self._site.request():
+                await store.containers.cancel_creation(account, name, store.policies.default.number)
         await self._settings(Subject(account), is_quick)
 
 

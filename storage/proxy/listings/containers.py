@@ -212,19 +212,7 @@ class Containers:
             drawn.add(now)
             if held is not None:  # a client that saw the deletion may be ahead of it
                 await self._let_leases_run_out(name_hash, held)
-            generation = 1 if held is None else held.generation + 1
-            record = ContainerRecord(
-                RECORD_VERSION,
-                account,
-                container,
-                collection_id(name_hash, generation),
-                generation,
-                now,
-                now,
-                ZERO,
-                policy,
-                stamp(values, now),
-            )
+            record = self._successor(account, container, held, now, policy, values)
             # If an older bucket's record was lost, its objects return now and need their parts.
             if not names_by_id or (held is None and await self._payload_containers(record)):
                 return record
@@ -236,6 +224,60 @@ class Containers:
                 await self._publish_versioning(held, values)
                 await self._let_leases_run_out(name_hash, held)
         return held is None or not held.alive or held.created in drawn
+
+    def _successor(
+        self,
+        account: str,
+        container: str,
+        previous: ContainerRecord | None,
+        now: Timestamp,
+        policy: int,
+        values: Mapping[str, str],
+    ) -> ContainerRecord:
+        """Return the record of the next container of a name."""
+        generation = 1 if previous is None else previous.generation + 1
+        return ContainerRecord(
+            RECORD_VERSION,
+            account,
+            container,
+            collection_id(self._hasher(account, container), generation),
+            generation,
+            now,
+            now,
+            ZERO,
+            policy,
+            stamp(values, now),
+        )
+
+    async def cancel_creation(self, account: str, container: str, policy: int) -> None:
+        """Supersede an interrupted creation that a minority may have, and that would spread.
+
+        This never deletes a container that a majority has. On cancel: the outcome is unknown.
+
+        Raises:
+            UnavailableError: too few replicas answer, or the creation has taken effect.
+        """
+        name_hash = self._hasher(account, container)
+        numbers = self._placement.container(name_hash)
+        records = await self._voters.read(
+            numbers,
+            lambda replica: replica.read(reads.CONTAINER, name_hash),
+            everyone=True,
+            skips_slow=True,
+        )
+        if sum(record is None or not record.alive for record in records.values()) == len(numbers):
+            return
+
+        async def change(
+            stored: ContainerRecord | None, now: Timestamp, _: Sequence[int]
+        ) -> ContainerRecord:
+            if stored is not None and stored.alive:
+                raise UnavailableError(f"an interrupted creation of {container} has taken effect")
+            record = self._successor(account, container, stored, now, policy, {DELETION: ""})
+            return record._replace(deleted=now)
+
+        async with self._key_locks.of(name_hash):
+            await self._registers.change(name_hash, change)
 
     async def update(
         self,

@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock
 import pytest
 import trio
 
-from storage.model.mutation import PutObject
+from storage.model.mutation import PutContainer, PutObject
 from storage.model.object import NULL_VERSION
 from storage.model.sites import Subject, is_following
 from storage.sites.mirror import Failure, Mirror, PostponedError
@@ -145,3 +145,26 @@ async def test_a_retry_spares_a_bucket_that_the_primary_has_lost(
     is_following.set(True)
     await b.duty._follower._mirror.update([Subject(*BUCKET, "key", NULL_VERSION)], is_quick=False)
     assert await b.keys() == ["last copy"]
+
+
+@pytest.mark.parametrize("has_existed", [False, True])
+async def test_a_minority_bucket_does_not_outlive_its_deletion(
+    replicated_sites, has_existed, autojump_clock
+):
+    a, b = replicated_sites
+    if has_existed:
+        await b.follow(a)
+    await a.call("DeleteBucket")
+    await (b.catch_up() if has_existed else b.follow(a))
+    async with interrupted(b, "photos", PutContainer):
+        await a.call("CreateBucket")
+    fail_only(b, 0)
+    await a.call("DeleteBucket")
+    b.restart_keeper()
+    await b.catch_up()
+    fail_only(b, 1)
+    assert await b.store.container(*BUCKET) is None
+    assert not (await b.client.call("ListBuckets"))["Buckets"]
+    await a.call("CreateBucket")
+    await a.put("key")
+    await assert_equal(a, b)
