@@ -185,7 +185,9 @@ class Mirror:
                 await self._versions.forget(container, stored)
                 replaces = ZERO
         if remote is None:
-            if state.deleted and replaces < state.changed:
+            # An earlier deletion of the null version can have a later time, by this site's clock.
+            is_other = stored is None or (stored.is_null and stored.created != state.deleted)
+            if state.deleted and (is_other or replaces < state.changed):
                 await self._versions.add_tombstone(container, subject, state, replaces)
             return
         if is_quick and remote.is_data and (state.data is None or remote.manifest_size_bytes):

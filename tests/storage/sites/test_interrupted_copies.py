@@ -168,3 +168,22 @@ async def test_a_minority_bucket_does_not_outlive_its_deletion(
     await a.call("CreateBucket")
     await a.put("key")
     await assert_equal(a, b)
+
+
+async def test_a_tombstone_from_a_fast_clock_does_not_spare_a_later_copy(
+    replicated_sites, autojump_clock
+):
+    a, b = replicated_sites
+    await a.put("key")
+    await b.follow(a)
+    b.s3.memory.world.clock.offset_ns += 8 * 10**9
+    await a.call("DeleteObject", "key")
+    await trio.sleep(1)
+    async with interrupted(b):
+        await a.put("key")
+    fail_only(b, 0)
+    await a.call("DeleteObject", "key")
+    b.restart_keeper()
+    await b.catch_up()
+    fail_only(b, 1)
+    assert await b.store.object(await b.store.container(*BUCKET), "key") is None
