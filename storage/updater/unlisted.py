@@ -99,11 +99,14 @@ async def _see_to_name(
     container = await store.container(account, container_name)
     if container is None or container.id != container_id:
         return
-    is_plain = bool(records) and all(one.is_null for one in records)
+    # The record of a null version does not name the row of the one that it replaced.
+    may_have_null = not records or any(record.is_null for record in records)
+    nulls = await store.containers.null_versions(container, name) if may_have_null else []
+    is_plain = bool(records) and not nulls and all(one.is_null for one in records)
     # While a shard is being replaced, a listing does not show what its successor lacks.
     if not is_plain or shard_map(container).targets or not await _is_listed(store, container, name):
         _UNLISTED.reached()
-        written = {*versions, *(one.created for one in records)}
+        written = {*versions, *nulls, *(one.created for one in records)}
         await store.relist(container, name, written, newest)
 
 

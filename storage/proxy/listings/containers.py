@@ -177,6 +177,15 @@ class Containers:
         """List a container's versions; see `storage.model.version_rows.list_versions`."""
         return await self._reader.versions(record, query, marked)
 
+    async def null_versions(self, record: ContainerRecord, name: str) -> list[Timestamp]:
+        """Return the creation times under which a name's null version has version rows.
+
+        Each write of that version has a new time, so its record does not lead to an outdated row.
+        """
+        if record.versioned_since == ZERO:
+            return []
+        return await self._reader.null_versions(record, name)
+
     async def entries(self, record: ContainerRecord, query: Query) -> list[Entry]:
         """List a container's objects."""
         return await self._reader.entries(record, query)

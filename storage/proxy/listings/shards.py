@@ -17,10 +17,16 @@ from storage.model.container import ContainerRecord
 from storage.model.errors import StoreError, UnavailableError
 from storage.model.listing import Entry, Query
 from storage.model.reserved import bucket_of_parts
-from storage.model.row import Counters
+from storage.model.row import VERSION, Counters
 from storage.model.shard_listing import JoinedPage
 from storage.model.shards import ROOT, is_plain, is_shard, shard_map
-from storage.model.version_rows import VersionEntry, VersionQuery, versions_id
+from storage.model.timestamp import Timestamp
+from storage.model.version_rows import (
+    VersionEntry,
+    VersionQuery,
+    read_version_row_name,
+    versions_id,
+)
 from storage.proxy.listings.counting import agreed_counters, batches, sampled_counters
 from storage.proxy.listings.listings import Owner, list_merged, list_versions_merged
 from storage.proxy.registers.records import Records
@@ -28,6 +34,7 @@ from storage.proxy.registers.routing import Location
 from storage.replica import reads
 
 SHARDS_AT_ONCE: Final = 16
+VERSION_ROWS_AT_ONCE: Final = 1000
 _REPEATED = Branch("shards: a read was repeated, because its shards had been replaced")
 S = TypeVar("S")
 T = TypeVar("T")
@@ -102,6 +109,27 @@ class ShardReader:
                 )
                 page.add(await self._read(root, self._router.location(root, number), ask))
             return page.entries
+
+        return await self._confirmed(record, read) or []
+
+    async def null_versions(self, record: ContainerRecord, name: str) -> list[Timestamp]:
+        """Return the creation times in those version rows of a name that show a null version."""
+
+        async def read(root: ContainerRecord) -> list[Timestamp]:
+            location = self._router.route(root, name).locations[0]
+            location = location._replace(id=versions_id(location.id))
+            query = Query(VERSION_ROWS_AT_ONCE, prefix=f"{name}\0")
+            times: list[Timestamp] = []
+            while True:
+                page = await self._read(root, location, partial(list_merged, query=query))
+                times += [
+                    read_version_row_name(row_name.encode())[1]
+                    for row_name, row in page
+                    if row is not None and not (row.extra and VERSION in row.extra)
+                ]
+                if len(page) < query.limit:
+                    return times
+                query = query._replace(marker=page[-1].name)
 
         return await self._confirmed(record, read) or []
 

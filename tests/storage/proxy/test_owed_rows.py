@@ -10,10 +10,12 @@ import trio
 import trio.testing
 
 from atoll.world.simulated import SimulatedClock
+from storage.model.container import VERSIONING
 from storage.model.due import ROW_PATIENCE_S, DueKind, read_due
 from storage.model.errors import UnavailableError
 from storage.model.listing import Query
-from storage.proxy.engine import Attributes
+from storage.model.object import NULL_VERSION
+from storage.proxy.engine import Attributes, Versioning
 from storage.proxy.registers.owed_rows import CLEAR_INTERVAL_S
 from storage.proxy.registers.writes import Writes
 from storage.reaper.due import settle_due
@@ -140,3 +142,34 @@ async def test_a_failing_name_does_not_delay_the_others(monkeypatch):
         memory.world.clock.offset_ns += (ROW_PATIENCE_S + 1) * 10**9
         await settle_due(memory.world, store, [one.replica for one in memory.devices.values()])
         assert set(NAMES).difference(await names_listed(memory)) == {attempted[0]}
+
+
+@pytest.mark.parametrize("is_marker", [False, True])
+@pytest.mark.parametrize("is_deleted", [False, True])
+async def test_the_row_of_a_replaced_null_version_is_removed(monkeypatch, is_marker, is_deleted):
+    async def put(name, versioned):
+        await store.put_object(container, name, PLAIN, BytesBody(b"x"), versioned=versioned)
+
+    async with memory_store(devices=4, replicas=1) as memory:
+        store, replicas = memory.store, [device.replica for device in memory.devices.values()]
+        await store.create_container("a", "c", {VERSIONING: "true"})
+        container = await store.container("a", "c")
+        for name in NAMES:
+            if is_marker:
+                await store.delete_object(container, name, versioned=Versioning.SUSPENDED)
+            else:
+                await put(name, Versioning.SUSPENDED)
+                await put(name, Versioning.ENABLED)
+        memory.world.clock.offset_ns += (ROW_PATIENCE_S + 1) * 10**9
+        await settle_due(memory.world, store, replicas)
+        monkeypatch.setattr(Writes, "_follow", AsyncMock(side_effect=DiedError))
+        for name in NAMES:
+            with suppress(DiedError):
+                if is_deleted:
+                    await store.delete_version(container, name, NULL_VERSION)
+                else:
+                    await put(name, Versioning.SUSPENDED)
+        monkeypatch.undo()
+        memory.world.clock.offset_ns += (ROW_PATIENCE_S + 1) * 10**9
+        await settle_due(memory.world, store, replicas)
+        assert (await store.version_counters(container)).rows == (0 if is_marker else len(NAMES))

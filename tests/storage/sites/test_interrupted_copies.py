@@ -187,3 +187,17 @@ async def test_a_tombstone_from_a_fast_clock_does_not_spare_a_later_copy(
     await b.catch_up()
     fail_only(b, 1)
     assert await b.store.object(await b.store.container(*BUCKET), "key") is None
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+async def test_the_row_of_a_replaced_null_version_is_removed(sites, is_deleted, autojump_clock):
+    a, b = sites
+    await a.put("key")
+    await a.call("PutBucketVersioning", **VERSIONED)
+    await a.put("key")
+    await a.call("PutBucketVersioning", VersioningConfiguration={"Status": "Suspended"})
+    await b.follow(a)
+    async with interrupted(b):
+        await (a.call("DeleteObject", "key", VersionId="null") if is_deleted else a.put("key"))
+    b.restart_keeper()
+    await assert_equal(a, b)
