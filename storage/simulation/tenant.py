@@ -205,6 +205,14 @@ class Tenant:
                 contents[slot._replace(payload=payload)] = payload
         return contents
 
+    async def has_version(self, cluster: Cluster, payload: str) -> bool:
+        """Return whether the version with a payload can be read, even if it is not listed."""
+        for write in self.writes:
+            if write.payload == payload and write.version_id:
+                query = f"versionId={write.version_id}"
+                return await self._get(cluster, write.slots[0], query) == payload
+        return False
+
     async def _get(self, cluster: Cluster, slot: Slot, query: str = "") -> str | None:
         request = partial(self._send, cluster, "GET", _path(slot), query)
         response = await self._procedure.insist(f"get {_path(slot)}?{query}", request)

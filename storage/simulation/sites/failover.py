@@ -158,7 +158,10 @@ class Failover(WithSecondCluster, Procedure):
         if in_place := to_keep.intersection(contents.values()):
             # The tenant allows a write that may have been lost to show at either site.
             own = in_place.difference((await self._tenant.read(self._primary)).values())
-            expect(not own, f"{occasion}, only the standby shows {sorted(own)}")
+            for payload in sorted(own):
+                # A promotion can interrupt a copy between its record and its listing row.
+                is_copied = await self._tenant.has_version(self._primary, payload)
+                expect(is_copied, f"{occasion}, only the standby shows {payload}")
         if to_keep:
             for bucket in await self._operate("list recovered", self._standby, _recovered_buckets):
                 contents |= await self._tenant.read_versions(self._standby, bucket)

@@ -1,11 +1,17 @@
 """The operators' procedures reach their ends, and their tenant's model is strict enough."""
 
+from collections import Counter
+from contextlib import nullcontext
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
+
 import pytest
 
 from storage.simulation import run
+from storage.simulation.checker import ViolationError
 from storage.simulation.cluster import Shape
 from storage.simulation.scenarios import shaped
-from storage.simulation.tenant import Slot, Write, possible_payloads
+from storage.simulation.tenant import Slot, Tenant, Write, possible_payloads
 from storage.sites.mirror import Mirror
 
 KEY = Slot("bucket", "key")
@@ -74,3 +80,24 @@ def test_the_deletion_of_the_current_version_uncovers_another():
     assert possible_payloads([*writes, Write((TWO,), None)])[KEY] == {"one", "two"}
     assert possible_payloads([*writes, Write((TWO,), None, 3)])[KEY] == {"one"}
     assert possible_payloads([writes[0], Write((ONE,), None, 2)])[KEY] == {None}
+
+
+@pytest.mark.parametrize("is_at_primary", [False, True])
+async def test_an_unlisted_version_at_the_primary_counts_as_copied(is_at_primary):
+    async def get(cluster, slot, query=""):
+        is_version = (cluster, slot.key, query) == ("primary", "key", "versionId=1")
+        return "one" if is_version and is_at_primary else None
+
+    tenant = Tenant(None, None, "AUTH_sites")
+    tenant.writes = [Write((KEY, ONE), "one", version_id="1")]
+    tenant.check = AsyncMock(return_value={ONE: "one"})
+    tenant.read_versions, tenant._get = AsyncMock(return_value={}), get
+    failover = SimpleNamespace(
+        _tenant=tenant,
+        _primary="primary",
+        _standby="standby",
+        _operate=AsyncMock(return_value=[]),
+        _run=SimpleNamespace(outcomes=Counter()),
+    )
+    with nullcontext() if is_at_primary else pytest.raises(ViolationError, match="only the"):
+        await run.Failover._check_standby(failover, "after failing back", {"one"})
