@@ -38,7 +38,6 @@ from storage.fleet.progress import LOAD
 from storage.fleet.progress_duty import ProgressDuty
 from storage.fleet.queue_duty import QueueDuty
 from storage.fleet.registrar import Registrar
-from storage.fleet.reweighting import Reweighting
 from storage.importer import runner
 from storage.importer.copier import Copier
 from storage.importer.fall_through import FallThrough
@@ -200,7 +199,7 @@ class Keeper:
         self._mover = Mover(context.world, node, StorageFolder(context.data).rings, self._ask)
         self._queue = QueueDuty(context.world, node, self._ask)
         self._progress = ProgressDuty(context.world, node, self._ask)
-        self.reweighting = Reweighting(
+        self.reweighting = options.reweighting(
             context.world, node, self._ask, self._settings.reweight_interval_s
         )
         self._healer = Healer(context.world, node, self._ask, self._settings.handoff_delay_s)

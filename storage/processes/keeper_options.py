@@ -6,8 +6,12 @@ from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 
+from atoll.world import World
 from storage.auditor.row_check import WrongRow
 from storage.device.probe import Probe, probe
+from storage.fleet.reweighting import Reweighting
+from storage.node.node import Node
+from storage.node.report import Ask
 from storage.processes.keeper_rounds import Work
 
 
@@ -27,6 +31,7 @@ class KeeperOptions:
         on_wrong_row: is called before the audit repairs a listing row.
         raise_priority: see `storage.duties.duty.Duty`.
         load_per_core: returns the machine's load, for the previews of ring changes.
+        reweighting: creates the job that adjusts the weights of devices.
     """
 
     probe: Probe = probe
@@ -38,3 +43,4 @@ class KeeperOptions:
     on_wrong_row: Callable[[WrongRow], None] = lambda _: None
     raise_priority: Callable[[], AbstractContextManager[None]] = nullcontext
     load_per_core: Callable[[], float] = float
+    reweighting: Callable[[World, Node, Ask, float], Reweighting] = Reweighting

@@ -217,7 +217,8 @@ def _check_weights(cluster: Cluster) -> None:
     if not cluster.faults.counts["an operator changes the devices"]:
         for number in cluster.devices:
             weight = cluster.newest.devices[number].weight
-            if cluster.machine_of(number).was_nearly_full and 0 < weight < WEIGHT:
+            is_relieved = any(number in machine.relieved for machine in cluster.machines)
+            if is_relieved and 0 < weight < WEIGHT:
                 continue  # the keeper has lowered it, and only an operator raises it again
             expect(weight == WEIGHT, f"device {number} has weight {weight} instead of {WEIGHT}")
 

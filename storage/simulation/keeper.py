@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from pathlib import Path
 
 import trio
 
 from atoll.roles import RoleContext
+from storage.device.space import DeviceSpace
+from storage.fleet.reweighting import Reweighting
 from storage.node.node import Node
+from storage.placement.rings import Rings
+from storage.placement.weights import Weight
 from storage.processes.keeper import run_keeper
 from storage.processes.keeper_options import KeeperOptions
 from storage.processes.keeper_rounds import Work
@@ -31,8 +35,23 @@ async def keep(
     only: Collection[str] | None,
     omitted: Collection[str],
     faults: FaultInjector,
+    relieved: set[int],
 ) -> None:
-    """Run a keeper's jobs, or only some duties, until the node's devices change or it stops."""
+    """Run a keeper's jobs, or only some duties, until the node's devices change or it stops.
+
+    Args:
+        relieved: collects the devices whose weight the keeper lowers for lack of space.
+    """
+
+    class RecordedReweighting(Reweighting):
+        async def _start(
+            self, rings: Rings, weights: Mapping[int, Weight], spaces: Mapping[int, DeviceSpace]
+        ) -> str:
+            added = {number for number in weights if spaces[number].is_nearly_full} - relieved
+            relieved.update(added)  # first, because an interrupted change may still take effect
+            if obstacle := await super()._start(rings, weights, spaces):
+                relieved.difference_update(added)
+            return obstacle
 
     async def run_job(name: str, job: Work) -> None:
         is_selected = only is None or name in (*only, *BASIC_JOBS)
@@ -47,6 +66,7 @@ async def keep(
         reap_interval_s=2.0,
         sweep_interval_s=0.5,
         on_wrong_row=faults.check_wrong_row,
+        reweighting=RecordedReweighting,
     )
     await run_keeper(context, node, trio.Event(), options)
 

@@ -188,6 +188,7 @@ class Machine:
         lost_payload_opens: how often a process tried to open a payload of a dead device. Until the
             process notices the death, it still finds records in the index that it has open.
         is_dead: whether it has lost its power for good.
+        relieved: the devices, of any machine, whose weight its keeper lowered for lack of space.
         front_address: where its workers serve HTTP to other clusters; empty for nowhere.
         omitted_jobs: the jobs of its keeper that do not run.
         clock: the clock that all its processes read.
@@ -212,7 +213,7 @@ class Machine:
         self.lost: dict[int, DeviceCopy] = {}
         self.lost_payload_opens = 0
         self.is_dead = False
-        self.was_nearly_full = False
+        self.relieved = set[int]()
         self.omitted_jobs = set[str]()
         self.front_address = ""
         self.config = config
@@ -359,7 +360,7 @@ class Machine:
     async def _keep(self, process: Process) -> None:
         context = self.context(process, 0)
         async with self.open_node(process, KEEPER_SLOT) as node:
-            await keep(context, node, DUTIES, self.omitted_jobs, self._faults)
+            await keep(context, node, DUTIES, self.omitted_jobs, self._faults, self.relieved)
 
     def _opener(self, process: Process) -> OpenIndex:
         def opener(folder: Path, /, *, map_size_bytes: int, writable: bool, create: bool) -> Index:
@@ -398,7 +399,6 @@ class Machine:
     def fill_disk(self, free_bytes: int) -> None:
         """Let other programs take all of the disk but this much."""
         self.disk.size_bytes = self.disk.files.size_bytes + free_bytes
-        self.was_nearly_full = True
 
     def free_disk(self) -> None:
         """Give back the space that other programs took."""

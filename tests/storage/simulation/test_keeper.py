@@ -1,14 +1,19 @@
 """The simulation runs all of the keeper's work."""
 
 import random
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
 
+from storage.device.space import DeviceSpace
 from storage.duties.duty import DUTIES
 from storage.duties.failures import FailureLog
+from storage.fleet.reweighting import Reweighting
 from storage.processes.keeper import Keeper
-from storage.simulation.cluster import Cluster, Shape
+from storage.simulation import inspection
+from storage.simulation.checker import ViolationError
+from storage.simulation.cluster import WEIGHT, Cluster, Shape
 from storage.simulation.faults import FaultInjector
 from storage.simulation.keeper import NOT_SIMULATED
 from storage.simulation.seeded import run_seeded
@@ -23,6 +28,7 @@ def run_cluster():
             await cluster.run()
 
     run_seeded(0, main)
+    return cluster
 
 
 def test_each_job_is_simulated_or_has_a_reason(monkeypatch):
@@ -54,3 +60,24 @@ def test_a_new_job_runs_and_its_bug_ends_the_run(monkeypatch, works):
     with pytest.raises(ExceptionGroup) as raised:
         run_cluster()
     assert raised.group_contains(KeyError)
+
+
+def test_a_full_disk_alone_does_not_excuse_a_lower_weight(monkeypatch):
+    rng = random.Random(0)
+    cluster = Cluster(Shape(1, 1, 1, 1), rng, FaultInjector(rng, 1, lambda *_: None))
+    cluster.machines[0].fill_disk(0)
+    monkeypatch.setattr(inspection, "WEIGHT", 2 * WEIGHT)
+    with pytest.raises(ViolationError, match="has weight"):
+        inspection._check_weights(cluster)
+
+
+@pytest.mark.parametrize("obstacle", ["", "the others lack the space"])
+def test_a_weight_that_is_lowered_for_lack_of_space_is_recorded(monkeypatch, obstacle):
+    async def lower(duty):
+        spaces = {0: DeviceSpace("full", 100, 0), 1: DeviceSpace("empty", 100, 100)}
+        await duty._start(None, dict.fromkeys(spaces), spaces)
+        await trio.sleep_forever()
+
+    monkeypatch.setattr(Reweighting, "run", lower)
+    monkeypatch.setattr(Reweighting, "_start", AsyncMock(return_value=obstacle))
+    assert run_cluster().machines[0].relieved == (set() if obstacle else {0})
