@@ -1,4 +1,4 @@
-"""Gives the keeper a low CPU priority, except for ring changes, fences and backlogs of repairs."""
+"""Gives the keeper a low CPU priority, except while others wait for its work."""
 
 from __future__ import annotations
 

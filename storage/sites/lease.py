@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 from typing import Any, Final
 
 import trio
 
-from storage.node.site_record import SiteRecord, update_site
+from storage.node.site_record import Role, SiteRecord, update_site
 from storage.sites.site import Site
 
 LEASE_S: Final = 15.0
@@ -50,7 +51,8 @@ class Lease:
             except _SupersededError:
                 self.scope.cancel()
                 await trio.sleep_forever()
-            self.scope.deadline = started_s + LEASE_S
+            # A primary only fences, which is harmless beside a successor, but slow to repeat.
+            self.scope.deadline = math.inf if seen.role is Role.PRIMARY else started_s + LEASE_S
 
     async def save(self, **fields: Any) -> None:
         """Like `update`, for fixed values."""

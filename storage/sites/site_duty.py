@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from contextlib import aclosing, suppress
+from contextlib import AbstractContextManager, aclosing, nullcontext, suppress
 from typing import Any, Final
 
 import trio
@@ -46,9 +46,17 @@ class SiteDuty:
 
     Args:
         fence: returns when all requests that are running now have ended.
+        raise_priority: see `storage.duties.duty.Duty`.
     """
 
-    def __init__(self, site: Site, node_id: str, fence: Callable[[], Awaitable[None]]) -> None:
+    def __init__(
+        self,
+        site: Site,
+        node_id: str,
+        fence: Callable[[], Awaitable[None]],
+        raise_priority: Callable[[], AbstractContextManager[None]] = nullcontext,
+    ) -> None:
+        self._raise_priority = raise_priority
         self._site = site
         self._node_id = node_id
         self._fence = fence
@@ -124,7 +132,8 @@ class SiteDuty:
                     await self._tend_logs()
 
         self._follower = None
-        with lease.scope:
+        # At a low priority, a busy machine lets the lease expire, and the work starts over.
+        with self._raise_priority(), lease.scope:
             await lease.update(_unchanged)
             async with together() as nursery:
                 nursery.start_soon(renew)

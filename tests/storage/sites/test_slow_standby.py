@@ -2,7 +2,7 @@
 
 import gc
 import weakref
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, contextmanager
 from dataclasses import replace
 from itertools import count
 
@@ -12,7 +12,7 @@ import trio
 from storage.device import change_log
 from storage.importer.source import SourceDownError
 from storage.model.errors import ObjectMissingError, UnavailableError
-from storage.sites import exports, follower, primary
+from storage.sites import exports, follower, lease, primary
 from storage.sites.change_feed import ChangeFeed
 from storage.sites.exports import Exports
 from storage.sites.marks import MarkedPrimary
@@ -239,3 +239,20 @@ async def test_an_object_is_read_in_pieces_again_if_one_call_takes_too_long(
     monkeypatch.setattr(PrimaryClient, "whole_state", time_out)
     await a.put("hot", bytes(LARGE_BYTES))
     await assert_equal(a, b)
+
+
+async def test_a_starved_primary_fences_once_and_at_the_normal_priority(sites, autojump_clock):
+    @contextmanager
+    def raise_priority():
+        steps.append("raised")
+        yield
+
+    async def fence():
+        steps.append("fence")
+        await trio.sleep(2 * lease.LEASE_S)
+
+    (a, b), steps = sites, []
+    a.duty._fence, a.duty._raise_priority = fence, raise_priority
+    a.duty._tend_logs = lambda: trio.sleep(lease.LEASE_S if steps else 0)  # delays the renewals
+    await b.follow(a)
+    assert steps == ["raised", "fence"]
