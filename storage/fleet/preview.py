@@ -106,11 +106,12 @@ def predict_copying_s(
 ) -> float:
     """Return how long one node copies, given what each of its devices receives."""
     total = reduce(Size.plus, devices)
+    objects_s = total.files / FILES_PER_S + total.records / RECORDS_PER_S
     if pace.node_bytes_per_s:
-        work_s = total.payload_bytes / pace.node_bytes_per_s
+        # The last change may have had much larger objects.
+        work_s = max(total.payload_bytes / pace.node_bytes_per_s, objects_s / 2)
     else:
-        work_s = max(size.payload_bytes for size in devices) / DEVICE_BYTES_PER_S
-        work_s += total.files / FILES_PER_S + total.records / RECORDS_PER_S
+        work_s = objects_s + max(size.payload_bytes for size in devices) / DEVICE_BYTES_PER_S
     return max(
         load * work_s,
         total.payload_bytes / settings.keeper_bytes_per_s(len(devices)),
