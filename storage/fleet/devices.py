@@ -94,7 +94,7 @@ class Change:
         self.plan: Plan = plan_change(
             rings, cluster_id, edit, now_hours, dead=dead, supersedes=supersedes, hasher=hasher
         )
-        self._proposed = self.plan.file
+        self._base, self._proposed = rings.file, self.plan.file
 
     async def preview(self) -> Preview:
         """Return what the change will do, without changing anything."""
@@ -120,7 +120,9 @@ class Change:
             raise OperatorError("the rings were changed meanwhile; nothing was done")
 
     async def _propose(self, *, force: bool) -> bool:
-        return await Decisions(self._node.store).decide(self.plan.file)
+        chosen = await Decisions(self._node.store).start_change(self._base, self.plan.file)
+        self._proposed = chosen or self._proposed
+        return chosen is not None
 
     async def follow(self, tell: Callable[[str], None]) -> None:
         """Wait until the change is complete, and report what it is waiting for.

@@ -82,10 +82,10 @@ class QueueDuty:
                 log.warning("cannot start the queued ring change; will retry", reason=reason)
             return obstacle_text(request, reason)
         with node.epochs.request():
-            is_chosen = await Decisions(node.store).decide(plan.file)
-        if is_chosen:
+            chosen = await Decisions(node.store).start_change(rings.file, plan.file)
+        if chosen is not None:
             log.info("queued ring change started", change=request.title)
-            install_rings(self._world, node, node.folder.rings, plan.file)
+            install_rings(self._world, node, node.folder.rings, chosen)
         return ""
 
 

@@ -6,6 +6,8 @@ dies at once.
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from atoll.errors import RefusedError
 from storage.model.container import ContainerRecord
 from storage.model.errors import ObjectMissingError, PreconditionFailedError
@@ -14,12 +16,13 @@ from storage.model.path import PathHasher
 from storage.model.policies import Policies
 from storage.model.reserved import RINGS, SYSTEM_ACCOUNT
 from storage.placement.rings import CONTAINERS
-from storage.placement.rings_file import RingsFile
+from storage.placement.rings_file import RingsFile, Stage
 from storage.proxy.engine import Attributes, BytesBody, Engine
 from storage.proxy.system_containers import ensure_container
 
 NAME = "newest"
 FORMAT = "application/x-atoll-rings; version=1"
+ATTEMPTS_MAX = 8
 _EPOCH = "epoch"
 
 
@@ -82,6 +85,26 @@ class Decisions:
         except PreconditionFailedError:
             return False
         return True
+
+    async def start_change(self, base: RingsFile, file: RingsFile) -> RingsFile | None:
+        """Propose a change, and return the rings that start it; None if another change came first.
+
+        Planning can take longer than the time between two fences. These change only the epoch and
+        the floor, so a plan for rings at rest stays valid. Raises as `decide`.
+
+        Args:
+            base: the rings from which it was planned.
+        """
+        for _ in range(ATTEMPTS_MAX):
+            if await self.decide(file):
+                return file
+            newest = await self.newest(base.epoch) if base.stage is Stage.REST else None
+            if newest is None or newest != replace(
+                base, cluster_id=file.cluster_id, epoch=newest.epoch, floor=newest.floor
+            ):
+                break
+            file = replace(file, epoch=newest.epoch + 1, floor=newest.floor)
+        return None
 
 
 async def read_payload(engine: Engine, container: ContainerRecord, record: ObjectRecord) -> bytes:

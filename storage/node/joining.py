@@ -151,9 +151,9 @@ async def take_in(
     )
     file = replace(plan.file, nodes={**rings.file.nodes, node.address: number})
     with epochs.request():
-        if not await Decisions(engine).decide(file):
+        if (chosen := await Decisions(engine).start_change(rings.file, file)) is None:
             raise RingInputError(f"the rings are {_WAIT}: another change came first")
-    return number, devices, file
+    return number, devices, chosen
 
 
 def _is_any_needed(rings: Rings, devices: set[int]) -> bool:

@@ -1,5 +1,6 @@
 """Changes of the rings wait in a queue while another one runs."""
 
+from collections import Counter
 from dataclasses import replace
 
 import pytest
@@ -12,6 +13,7 @@ from storage.device.space import DeviceSpace
 from storage.fleet import mover, queue_duty
 from storage.fleet.change_watch import wait_for_rest
 from storage.fleet.devices import DeviceSpec, add_device, change_class, device_like, prepare_device
+from storage.fleet.fence import Fence
 from storage.fleet.health import check_rings
 from storage.fleet.removal import cancel_change, plan_removal
 from storage.fleet.status import rings_lines
@@ -154,6 +156,29 @@ def test_the_loser_of_a_race_is_queued_and_the_last_change_is_cancelled_first(re
         await loser.follow(print)
         assert not follower.rings.file.is_busy
         assert [n for n, one in follower.rings.devices.items() if class_of(one) == "ssd"] == [0, 1]
+
+    command(story)
+
+
+@pytest.mark.slow
+def test_fences_during_its_planning_do_not_keep_a_change_from_starting(resume, monkeypatch):
+    async def story(running):
+        async def fence(*_):
+            node = running.node
+            await Fence(running.world, node, node.folder.rings, node.features.ask).wait(print)
+            return Counter(), Counter()
+
+        monkeypatch.setattr("storage.fleet.move_sizes.moving_bytes", fence)
+        follower = running.node.follower
+        _, first = change_class(running, 0, "ssd")
+        await fence()
+        floor = follower.rings.file.floor
+        await submit(running, first)
+        assert (follower.rings.file.queue, follower.rings.file.floor) == ((), floor)
+        second = await set_class(running, 1)
+        resume.set()
+        with trio.fail_after(60):
+            await second.follow(print)
 
     command(story)
 
