@@ -200,14 +200,18 @@ class Mirror:
 
         That copy would otherwise spread, if the primary creates the bucket again meanwhile.
         """
-        if is_quick:
-            raise PostponedError
         subject = Subject(bucket.account, bucket.name)
-        state = await state_of(self._primary, subject)
-        if state.value is None and state.changed < bucket.written:
-            return  # the primary has lost it, so a comparison must set its versions aside
-        if state.value is not None or await self._settings(subject, is_quick) != state.changed:
-            raise PostponedError  # it exists again, so the next attempt gets the version's state
+        if is_quick or subject in self._busy:
+            raise PostponedError  # waiting for the bucket's lock would delay other copies
+        self._busy.add(subject)
+        try:
+            state = await state_of(self._primary, subject)
+            if state.value is None and state.changed < bucket.written:
+                return  # the primary has lost it, so a comparison must set its versions aside
+            if state.value is not None or await self._settings(subject, is_quick) != state.changed:
+                raise PostponedError  # it exists again; the next attempt gets the version's state
+        finally:
+            self._busy.remove(subject)
 
     async def _revise(
         self, container: ContainerRecord, stored: ObjectRecord, remote: ObjectRecord | None

@@ -201,3 +201,32 @@ async def test_the_row_of_a_replaced_null_version_is_removed(sites, is_deleted, 
         await (a.call("DeleteObject", "key", VersionId="null") if is_deleted else a.put("key"))
     b.restart_keeper()
     await assert_equal(a, b)
+
+
+async def test_nothing_waits_for_the_deletion_of_a_bucket(sites, monkeypatch, autojump_clock):
+    async def update(subject, is_quick=False):
+        is_following.set(True)
+        return (await mirror.update([subject], is_quick=is_quick))[subject]
+
+    async def stall(*_arguments, **_options):
+        await trio.sleep_forever()
+
+    a, b = sites
+    await a.put("key")
+    await b.follow(a)
+    follower = b.duty._follower
+    mirror = follower._mirror
+    monkeypatch.setattr(follower, "_mirror", AsyncMock(update=stall, recovery=mirror.recovery))
+    await a.call("DeleteObject", "key")
+    await a.call("DeleteBucket")
+    first, second = (Subject(*BUCKET, name, NULL_VERSION) for name in ("first", "second"))
+    with monkeypatch.context() as patch, trio.fail_after(2):
+        patch.setattr(b.store, "delete_version", stall)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(update, first)
+            await trio.sleep(1)
+            assert await update(second) == Failure(PostponedError)
+            assert await update(Subject(*BUCKET), is_quick=True) == Failure(PostponedError)
+            nursery.cancel_scope.cancel()
+    assert isinstance(await update(second), bytes)
+    assert await b.store.container(*BUCKET) is None
