@@ -18,7 +18,7 @@ from storage.model.container import READ_ONLY, TIMES, ContainerRecord
 from storage.model.errors import ContainerMissingError
 from storage.model.listing import Query
 from storage.model.lock import COMPLIANCE, MODE, protects, retained_until_s
-from storage.model.object import ObjectRecord
+from storage.model.object import NULL_VERSION, ObjectRecord
 from storage.model.reserved import SYSTEM_ACCOUNT
 from storage.model.sites import Subject, is_followed
 from storage.model.timestamp import ZERO, Timestamp
@@ -59,12 +59,14 @@ class _Stored(NamedTuple):
     """What this site has of a version.
 
     Attributes:
-        record: None also for a version that an interrupted copy left in an earlier bucket.
+        record: None also for a leftover.
         changed: the timestamp of the record that a write must replace, in whichever bucket.
+        is_leftover: whether an interrupted copy left the version in an earlier bucket.
     """
 
     record: ObjectRecord | None = None
     changed: Timestamp = ZERO
+    is_leftover: bool = False
 
 
 def take_failure(attempt: ItemAttempt) -> Failure | None:
@@ -116,7 +118,9 @@ class Mirror:
             versions = [s for s in free if s.name and s.account != SYSTEM_ACCOUNT]
             with self._site.request():
                 stored = dict(zip(versions, await gather(self._stored, versions), strict=True))
-            wanted = [(s, r.created if r and r.is_visible else b"") for s, (r, _) in stored.items()]
+            wanted = [
+                (s, r.created if r and r.is_visible else b"") for s, (r, _, _) in stored.items()
+            ]
             if is_hot:
                 fetched = [await self._primary.whole_state(*item) for item in wanted]
             else:
@@ -144,12 +148,12 @@ class Mirror:
         if container is None or record is None:
             return _Stored()
         is_leftover = record.is_visible and record.container_id != container.id
-        return _Stored(None if is_leftover else record, record.changed)
+        return _Stored(None if is_leftover else record, record.changed, is_leftover)
 
     async def _version(self, subject: Subject, here: _Stored, state: State, is_quick: bool) -> None:
         if state.error:
             raise SourceError(f"the primary cannot read it: {state.error}")
-        stored, replaces = here
+        stored, replaces, is_leftover = here
         parent = Subject(subject.account, subject.container)
         if not state.container:
             # It may exist again by the time its own change is applied, and then stays here.
@@ -185,6 +189,8 @@ class Mirror:
                 await self._versions.forget(container, stored)
                 replaces = ZERO
         if remote is None:
+            if is_leftover and subject.version != NULL_VERSION:
+                return  # its id does not recur in this bucket, and a lock would refuse a tombstone
             # An earlier deletion of the null version can have a later time, by this site's clock.
             is_other = stored is None or (stored.is_null and stored.created != state.deleted)
             if state.deleted and (is_other or replaces < state.changed):

@@ -230,3 +230,19 @@ async def test_nothing_waits_for_the_deletion_of_a_bucket(sites, monkeypatch, au
             nursery.cancel_scope.cancel()
     assert isinstance(await update(second), bytes)
     assert await b.store.container(*BUCKET) is None
+
+
+async def test_a_locked_record_of_an_earlier_bucket_needs_no_tombstone(sites, autojump_clock):
+    a, b = sites
+    await a.call("DeleteBucket")
+    await a.call("CreateBucket", ObjectLockEnabledForBucket=True)
+    await b.follow(a)
+    async with interrupted(b):
+        put = await a.call("PutObject", "key", Body=b"old", ObjectLockLegalHoldStatus="ON")
+    await a.call("PutObjectLegalHold", "key", LegalHold={"Status": "OFF"})
+    await a.call("DeleteObject", "key", VersionId=put["VersionId"])
+    await a.call("DeleteBucket")
+    await b.store.containers.delete(*BUCKET)  # it seems to be empty
+    await a.call("CreateBucket")
+    b.restart_keeper()
+    await assert_equal(a, b)
