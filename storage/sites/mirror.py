@@ -333,7 +333,11 @@ class Mirror:
                     if is_quick:
                         raise PostponedError
                     stored = await store.trace_object(container, entry.name, entry.version)
-                    if stored is not None and stored.is_visible:
+                    if stored is None or not stored.is_visible:
+                        continue
+                    if stored.container_id != container.id:  # only its rows are in this bucket
+                        await self._versions.relist(container, stored)
+                    else:
                         is_unknown = deleted < stored.created
                         await self.recovery.keep(container, stored, is_unknown=is_unknown)
                         is_empty &= await self._remove(container, stored)

@@ -246,3 +246,30 @@ async def test_a_locked_record_of_an_earlier_bucket_needs_no_tombstone(sites, au
     await a.call("CreateBucket")
     b.restart_keeper()
     await assert_equal(a, b)
+
+
+@pytest.mark.parametrize("is_versioned", [False, True])
+async def test_a_listed_record_of_an_earlier_bucket_does_not_block_a_deletion(
+    sites, is_versioned, monkeypatch, autojump_clock
+):
+    a, b = sites
+    if is_versioned:
+        await a.call("PutBucketVersioning", **VERSIONED)
+    await b.follow(a)
+    async with interrupted(b):
+        version = (await a.call("PutObject", "key", Body=b"old")).get("VersionId", "null")
+    await a.call("DeleteObject", "key", VersionId=version)
+    await a.call("DeleteBucket")
+    await b.store.containers.delete(*BUCKET)  # it seems to be empty
+    await a.call("CreateBucket")
+    await a.call("PutBucketVersioning", **VERSIONED)
+    with monkeypatch.context() as patch:  # as if the deletion was confirmed without a bucket
+        patch.setattr("storage.sites.versions.Versions.add_tombstone", AsyncMock())
+        b.restart_keeper()
+        await b.catch_up()
+    version = (await a.call("PutObject", "key", Body=b"new"))["VersionId"]
+    await b.catch_up()
+    await a.call("DeleteObject", "key", VersionId=version)
+    await a.call("DeleteBucket")
+    await b.catch_up()
+    assert await b.store.container(*BUCKET) is None
