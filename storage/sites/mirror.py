@@ -6,7 +6,7 @@ Only one task at a time reads and applies a subject, so an older state never fol
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import aclosing, contextmanager, suppress
+from contextlib import aclosing, contextmanager, nullcontext, suppress
 from typing import Final, NamedTuple
 
 from atoll.concurrency import gather
@@ -15,10 +15,10 @@ from storage.duties.failures import ItemAttempt, isolate
 from storage.importer.history import local_versions
 from storage.importer.source import SourceError
 from storage.model.container import READ_ONLY, TIMES, ContainerRecord
-from storage.model.errors import ContainerMissingError
+from storage.model.errors import ContainerMissingError, LockedError
 from storage.model.listing import Query
 from storage.model.lock import COMPLIANCE, MODE, protects, retained_until_s
-from storage.model.object import NULL_VERSION, ObjectRecord
+from storage.model.object import ObjectRecord
 from storage.model.reserved import SYSTEM_ACCOUNT
 from storage.model.sites import Subject, is_followed
 from storage.model.timestamp import ZERO, Timestamp
@@ -189,12 +189,12 @@ class Mirror:
                 await self._versions.forget(container, stored)
                 replaces = ZERO
         if remote is None:
-            if is_leftover and subject.version != NULL_VERSION:
-                return  # its id does not recur in this bucket, and a lock would refuse a tombstone
             # An earlier deletion of the null version can have a later time, by this site's clock.
             is_other = stored is None or (stored.is_null and stored.created != state.deleted)
             if state.deleted and (is_other or replaces < state.changed):
-                await self._versions.add_tombstone(container, subject, state, replaces)
+                # No client can read a leftover, so a locked one may stay.
+                with suppress(LockedError) if is_leftover else nullcontext():
+                    await self._versions.add_tombstone(container, subject, state, replaces)
             return
         if is_quick and remote.is_data and (state.data is None or remote.manifest_size_bytes):
             raise PostponedError
