@@ -13,11 +13,13 @@ from typing import NamedTuple
 
 from atoll.branch import Branch
 from atoll.world import Clock
+from storage.device.comparison import Copy
 from storage.device.ledger import Damage
 from storage.duties.copying import copy_record
 from storage.duties.duty import Duty
 from storage.duties.failures import isolate
 from storage.duties.worker_pool import work_off, workers_for
+from storage.model.object import outranks
 from storage.placement.voters import Placement
 from storage.replica import reads
 from storage.replica.interface import Replica
@@ -129,8 +131,20 @@ class DamageRepair:
                 for copy in copies:
                     if copy.record.version_id != damage.version_id or copy.is_hollow:
                         continue
+                    if await self._is_outdated(policy, copy):
+                        continue
                     if await copy_record(
                         copy, policy, source, self._local, self._duty, meter=meter
                     ):
                         return True
         return False
+
+    async def _is_outdated(self, policy: int, copy: Copy) -> bool:
+        """Tell whether the device would ignore a copy, which `copy_record` counts as a success."""
+        _, ours = await read_bundle(self._local, policy, [copy.name_hash])
+        return any(
+            own.record.version_id == copy.record.version_id
+            and own.record.payload_id != copy.record.payload_id  # older metadata does no harm
+            and outranks(own.record, copy.record)
+            for own in ours
+        )

@@ -104,3 +104,18 @@ async def test_a_copy_that_fails_does_not_slow_down_a_backlog(autojump_clock, mo
         await trio.sleep(0.9 * settings.keeper_interval_s)
         assert len(await env.devices[0].replica.read(reads.DAMAGES, b"", 100)) == 1
         nursery.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize("has_intact_copy", [True, False])
+async def test_an_older_write_repairs_nothing(autojump_clock, has_intact_copy):
+    async with memory_store(devices=3, replicas=3) as env:
+        container = await made(env)
+        await put(env, container, "o", b"older")
+        first, second = (n for n in env.placement.object(0, env.hasher("AUTH_a", "c", "o")) if n)
+        env.devices[first].replica.failed = "away"
+        await put(env, container, "o", SMALL)
+        env.devices[first].replica.failed = None
+        for number in (0,) if has_intact_copy else (0, second):
+            await damage(env, number, "o")
+        assert (await repair_of(env, 0).run_once()).mended == has_intact_copy
+        assert bool(await env.devices[0].replica.read(reads.DAMAGES, b"", 1)) != has_intact_copy
