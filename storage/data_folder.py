@@ -107,6 +107,10 @@ class StorageFolder:
         """Exists while volumes may still know this node as a standalone one."""
         return self.root / "standalone-volumes"
 
+    def abandoned_move(self, former: str, target: str) -> Path:
+        """Return the file that records an address change which was replaced before it finished."""
+        return self.root / f"abandoned-move-{former}-to-{target}"
+
     def move_marker(self, former: str) -> Path:
         """Return the file that exists while volumes may know this node by a former address."""
         return self.root / f"moved-from-{former}"

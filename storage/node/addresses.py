@@ -43,13 +43,14 @@ def set_address(disk: Disk, data: Path, address: str, peers: Sequence[str] = ())
             f"{data}: not a node that atoll cluster init or atoll node join created"
         )
     rings = read_rings(disk, folder.rings)
-    former = identity.former_address if is_moving(identity, rings) else identity.address
-    if former not in rings.members:
-        raise OperatorError("this node was removed from the cluster; let it join again")
-    if address != former and address in rings.members:
-        raise OperatorError(f"another node has the address {address}")
+    # The cluster may have accepted a move that this folder abandoned before it learned of that.
+    marker = folder.abandoned_move(identity.former_address, address)
+    if address == listed_address(rings, identity.number) and marker.name in disk.entries(data):
+        former, owner = identity.former_address, replace(identity, address=address)
+    else:
+        former, owner = _check_move(identity, rings, address), identity
     routes = _parse_routes(peers, rings.members, former, address)
-    devices = tuple(sorted(number for number, one in rings.devices.items() if identity.owns(one)))
+    devices = tuple(sorted(number for number, one in rings.devices.items() if owner.owns(one)))
     # Volumes know nodes by their addresses; see `storage.volume.hosting.membership.finish_move`.
     traces = (folder.volumes, *(folder.device(number) / OPEN_SEGMENTS for number in devices))
     if any(map(disk.entries, traces)):
@@ -57,8 +58,38 @@ def set_address(disk: Disk, data: Path, address: str, peers: Sequence[str] = ())
     moved = replace(identity, address=address, former_address=former, moved_devices=devices)
     if host_of(identity.listen) == host_of(identity.address):
         moved = replace(moved, listen=f"{host_of(address)}:{identity.listen.rpartition(':')[2]}")
+    if is_moving(identity, rings) and address != identity.address:
+        disk.replace(folder.abandoned_move(former, identity.address), b"")
     write_routes(disk, data, routes)
     write_node(disk, data, moved)
+    if marker.name in disk.entries(data):
+        disk.unlink(marker)
+
+
+def _check_move(identity: NodeIdentity, rings: Rings, address: str) -> str:
+    """Return the address that a node moves from; raise OperatorError if it must not move."""
+    former = identity.former_address if is_moving(identity, rings) else identity.address
+    if former not in rings.members:
+        if listed := listed_address(rings, identity.number):
+            raise OperatorError(f"the cluster expects this node at {listed}; {advice_for(listed)}")
+        raise OperatorError("this node was removed from the cluster; let it join again")
+    if address != former and address in rings.members:
+        raise OperatorError(f"another node has the address {address}")
+    return former
+
+
+def listed_address(rings: Rings, number: int) -> str:
+    """Return the address at which the rings list the node with a number, or ""."""
+    return next((at for at, listed in rings.file.nodes.items() if listed == number), "")
+
+
+def advice_for(listed: str) -> str:
+    """Return what to do with a machine whose node number the rings list at another address."""
+    return (
+        f"if you gave this data folder that address, keep it and run atoll node address {listed}; "
+        "only if a copy runs there, or this node was removed, run atoll node join with an empty "
+        "data folder"
+    )
 
 
 def former_addresses(disk: Disk, folder: StorageFolder) -> set[str]:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from storage.node.addresses import is_moving
+from storage.node.addresses import advice_for, is_moving, listed_address
 from storage.placement.node_file import NodeIdentity
 from storage.placement.rings import Rings
 from storage.rpc.hello import Hello
@@ -27,7 +27,7 @@ def check_caller(rings: Rings, connected: Connected, number: int, address: str) 
     """Return why the machine at an address must not act as the node with a number, or ""."""
     if not address or address in rings.members:
         return ""
-    hello = connected(listed) if (listed := _listed_address(rings, number)) else None
+    hello = connected(listed) if (listed := listed_address(rings, number)) else None
     if hello is None or hello.address == address or (hello.address and hello.number != number):
         return ""
     original = hello.address or listed
@@ -41,7 +41,7 @@ def check_self(rings: Rings, connected: Connected, node: NodeIdentity) -> str:
     """Return why this machine must not act as its node, or an empty string."""
     if is_moving(node, rings):
         return check_caller(rings, connected, node.number, node.address)
-    listed = _listed_address(rings, node.number)
+    listed = listed_address(rings, node.number)
     if not (listed and node.address) or node.address in rings.members:
         return ""
     return check_displaced(node.address, listed)
@@ -58,10 +58,7 @@ def check_displaced(address: str, listed: str | None) -> str:
     """Return why a machine that is not moving must stop, given its node's latest address, or ""."""
     if not listed or listed == address:
         return ""
-    return (
-        f"{DUPLICATE}: {listed} {DISPLACED} {address}; "
-        "to use this machine again, run atoll node join with an empty data folder"
-    )
+    return f"{DUPLICATE}: {listed} {DISPLACED} {address}; {advice_for(listed)}"
 
 
 def check_server(rings: Rings, address: str, hello: Hello) -> str:
@@ -79,8 +76,4 @@ def address_in(rings: Rings, hello: Hello) -> str:
     number = rings.file.nodes.get(hello.address)  # None for a member that never had to join
     if number == hello.number or (number is None and hello.address in rings.members):
         return hello.address
-    return _listed_address(rings, hello.number)
-
-
-def _listed_address(rings: Rings, number: int) -> str:
-    return next((at for at, listed in rings.file.nodes.items() if listed == number), "")
+    return listed_address(rings, hello.number)

@@ -376,3 +376,27 @@ def test_of_two_copies_that_move_only_one_keeps_the_devices(disk, rings):
     moved = open_rings(with_new_address(rings, replace(loser, address="b:1")), "test")
     assert not any(map(loser.owns, moved.devices.values()))
     assert "b:1 has taken the place of a:1" in check_self(moved, lambda _: None, loser)
+
+
+@pytest.mark.parametrize("later", [["z:1"], [address(0)], [address(0), "w:1", "z:1"]])
+def test_a_node_returns_to_an_abandoned_address_that_was_accepted(disk, rings, later):
+    set_address(disk, DATA.root, "y:1")
+    accepted = read_node(disk, DATA.root)
+    moved = open_rings(with_new_address(rings, accepted), "test")
+    for target in later:
+        set_address(disk, DATA.root, target)
+    write_rings(disk, DATA.rings, moved.file)
+    refusal = check_self(moved, lambda _: None, read_node(disk, DATA.root))
+    set_address(disk, DATA.root, "y:1")
+    assert read_node(disk, DATA.root) == accepted
+    assert "atoll node address y:1" in refusal
+
+
+def test_an_abandoned_folder_cannot_take_the_address_of_its_copy(disk, rings):
+    for target in "y:1", "z:1":
+        set_address(disk, DATA.root, target)
+    copy = replace(read_node(disk, DATA.root), address="b:1")
+    write_rings(disk, DATA.rings, with_new_address(rings, copy))
+    for target in "b:1", "y:1":
+        with pytest.raises(OperatorError, match="b:1"):
+            set_address(disk, DATA.root, target)
