@@ -42,6 +42,7 @@ from storage.replicator.shares import awaited_ranges, foreign_ranges, group_by_v
 from storage.rpc.bundles import read_bundle
 from storage.writer.client import COMMIT_DEADLINE_S, CommitUnknownError, DeviceUnavailableError
 
+LOGGED_REFUSALS_MAX = 4096
 _MayCopy = Callable[[Copy], Awaitable[bool]]
 _RETURNED = Branch("handoff: a name was returned to its voters and removed here")
 _OBSOLETE = Branch("handoff: a record whose tombstone may be reclaimed was dropped")
@@ -87,6 +88,7 @@ class HandoffReturn:
         self._local = local
         self._duty = duty
         self._collector = collector
+        self._logged_refusals: set[bytes] = set()
 
     async def run_once(self, obsolete: ObsoleteRecords | None = None) -> ReturnReport:
         """Hand on all that belongs to other devices. On cancel: the next pass continues.
@@ -153,10 +155,9 @@ class HandoffReturn:
                     for copy in filter(_is_quarantined, ours):
                         proof = partial(self._push_lost, policy, copy, owners, obsolete)
                         if await self._collect(policy, [copy], proof):
-                            record = copy.record
                             log.error(
-                                "an object is lost; none of its voters has an intact copy",
-                                object=f"{record.account}/{record.container}/{record.name}",
+                                "an object may be lost; none of its voters has an intact copy",
+                                object=_path_of(copy),
                                 device=self._local.number,
                             )
 
@@ -186,6 +187,7 @@ class HandoffReturn:
         try:
             lacking = await find_lacking()
             if lacking is None or len(lacking) > max(1, len(voters) - majority(len(voters))):
+                self._log_refusal(copy, is_minority=lacking is not None)
                 return False
             for voter in lacking:
                 if obsolete is None or await obsolete.may_copy(policy, copy, others):
@@ -195,6 +197,20 @@ class HandoffReturn:
         except (ReplicaFailedError, DiskError):
             return False  # the next pass tries again
         return await self._pass_on_notes(policy, [copy], voters)
+
+    def _log_refusal(self, copy: Copy, *, is_minority: bool) -> None:
+        """Log each write once, because a drain repeats its pass every few seconds."""
+        if copy.record.write_id in self._logged_refusals:
+            return
+        if len(self._logged_refusals) >= LOGGED_REFUSALS_MAX:
+            self._logged_refusals.pop()
+        self._logged_refusals.add(copy.record.write_id)
+        log.warning(
+            "a damaged copy cannot leave its device yet",
+            object=_path_of(copy),
+            device=self._local.number,
+            reason="too few voters have its record" if is_minority else "a voter's copy differs",
+        )
 
     async def _find_damaged_ranges(self, policy: int, mask: bytes) -> set[int]:
         """Return the ranges in a mask that have damaged records, which no digest reveals."""
@@ -408,6 +424,10 @@ class HandoffReturn:
             return await self._collector.collect(candidates, proof)
         except (DeviceUnavailableError, CommitUnknownError):
             return 0
+
+
+def _path_of(copy: Copy) -> str:
+    return f"{copy.record.account}/{copy.record.container}/{copy.record.name}"
 
 
 def _is_quarantined(copy: Copy) -> bool:

@@ -17,7 +17,7 @@ while they are so young that their write may still be running: it may yet be tak
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -39,6 +39,7 @@ from storage.replica.interface import Replica, ReplicaFailedError
 from storage.replica.local import LocalReplica
 from storage.replicator.bans import BanRepair
 from storage.replicator.losses import inherit_loss
+from storage.replicator.lost_records import LostRecords
 from storage.replicator.object_repair import ObjectRepair
 from storage.replicator.row_repair import RowRepair
 from storage.replicator.shares import fellow_voters, shared_ranges, voters_to_join
@@ -111,6 +112,7 @@ class Replicator:
         self._placement = placement
         self._replicas = replicas
         self._local = local
+        self._duty = duty
         self._settle_ms = int(settle_s * 1000)
         self._objects = ObjectRepair(store, placement, replicas, local, duty)
         self._rows = RowRepair(store, placement, replicas, local, duty)
@@ -149,6 +151,8 @@ class Replicator:
         if differing:
             works = (self._pull_all_collections, self._pull_all_objects)
             await work_off(works, lambda work: work(differing, report), len(works))
+        if self._is_new():
+            await self._pull_lost(shared, report)
         if not report.records_failed:  # no earlier, because a ban also keeps out copies of rows
             for peer in shared:
                 await self._attempt(peer, report, partial(self._inherit, report=report))
@@ -167,9 +171,19 @@ class Replicator:
         latencies = self._store.records.context.voters.latencies.payloads
         return {peer: found[peer] for peer in latencies.fastest_first(found)}
 
+    def _is_new(self) -> bool:
+        return not self._local.is_filled or self._local.number in self._placement.joining
+
+    async def _pull_lost(self, numbers: Iterable[int], report: ReplicationReport) -> None:
+        filled = set(numbers) - report.unfilled
+        peers = {number: peer for number, peer in self._replicas.items() if number in filled}
+        until = at_milliseconds(self._now_ms() - self._settle_ms)
+        lost = LostRecords(self._placement, peers, self._local, self._duty, report.silent, until)
+        report.records_failed += await lost.pull()
+
     async def _inherit(self, peer: Replica, report: ReplicationReport) -> None:
         report.records_failed += await self._bans.inherit(peer)
-        if not self._local.is_filled or self._local.number in self._placement.joining:
+        if self._is_new():
             report.records_failed += not await inherit_loss(self._local, peer)
 
     async def _compare(

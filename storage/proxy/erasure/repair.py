@@ -344,7 +344,7 @@ class Repairs:
         if not await self.collector.collect(candidates, is_redundant):
             return False
         log.error(
-            "an object is lost; its damaged fragment stays in the device's quarantine",
+            "an object may be lost; its damaged fragment stays in the device's quarantine",
             object=f"{holders[0].account}/{holders[0].container}/{holders[0].name}",
             device=source.number,
         )
