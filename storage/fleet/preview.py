@@ -109,11 +109,11 @@ def predict_copying_s(
     objects_s = total.files / FILES_PER_S + total.records / RECORDS_PER_S
     if pace.node_bytes_per_s:
         # The last change may have had much larger objects.
-        work_s = max(total.payload_bytes / pace.node_bytes_per_s, objects_s / 2)
+        idle_s = max(total.payload_bytes / pace.node_bytes_per_s, objects_s / 2)
     else:
-        work_s = objects_s + max(size.payload_bytes for size in devices) / DEVICE_BYTES_PER_S
+        idle_s = objects_s + max(size.payload_bytes for size in devices) / DEVICE_BYTES_PER_S
     return max(
-        load * work_s,
+        load * idle_s,
         total.payload_bytes / settings.keeper_bytes_per_s(len(devices)),
         total.records / settings.keeper_operations_per_s_max,
     )
