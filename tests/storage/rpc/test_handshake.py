@@ -191,6 +191,7 @@ HELLOS = st.builds(
     st.binary(min_size=32, max_size=32),
     st.frozensets(st.text(max_size=3), max_size=3),
     number=st.integers(0, 4095),
+    epoch=st.none() | st.integers(0, 2**63),
 )
 
 

@@ -115,6 +115,9 @@ MUTATIONS: dict[type, st.SearchStrategy[Any]] = {
         mutation.RestoreObject, NUMBERS, BYTES, OBJECTS, st.booleans()
     ),
     mutation.RestoreFragment: st.builds(mutation.RestoreFragment, BYTES),
+    mutation.LogVersions: st.builds(
+        mutation.LogVersions, versions=st.tuples(st.tuples(BYTES, BYTES))
+    ),
 }
 
 
