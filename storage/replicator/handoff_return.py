@@ -180,14 +180,18 @@ class HandoffReturn:
                     lacking.append(voter)
                     continue
                 theirs = copy._replace(record=record)
-                if not _is_quarantined(theirs) or _is_news(copy, theirs):
+                if _is_news(copy, theirs):
+                    self._log_refusal(copy, "a voter has an older write")
+                    return None
+                if not _is_quarantined(theirs):
                     return None
             return lacking
 
         try:
-            lacking = await find_lacking()
-            if lacking is None or len(lacking) > max(1, len(voters) - majority(len(voters))):
-                self._log_refusal(copy, is_minority=lacking is not None)
+            if (lacking := await find_lacking()) is None:
+                return False
+            if len(lacking) > max(1, len(voters) - majority(len(voters))):
+                self._log_refusal(copy, "too few voters have its record")
                 return False
             for voter in lacking:
                 if obsolete is None or await obsolete.may_copy(policy, copy, others):
@@ -198,7 +202,7 @@ class HandoffReturn:
             return False  # the next pass tries again
         return await self._pass_on_notes(policy, [copy], voters)
 
-    def _log_refusal(self, copy: Copy, *, is_minority: bool) -> None:
+    def _log_refusal(self, copy: Copy, reason: str) -> None:
         """Log each write once, because a drain repeats its pass every few seconds."""
         if copy.record.write_id in self._logged_refusals:
             return
@@ -209,7 +213,7 @@ class HandoffReturn:
             "a damaged copy cannot leave its device yet",
             object=_path_of(copy),
             device=self._local.number,
-            reason="too few voters have its record" if is_minority else "a voter's copy differs",
+            reason=reason,
         )
 
     async def _find_damaged_ranges(self, policy: int, mask: bytes) -> set[int]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
+from atoll.log import get_logger
 from storage.device.comparison import Copy
 from storage.device.ledger import Damage
 from storage.duties.copying import copy_record
@@ -22,6 +23,8 @@ from storage.replica.interface import Replica, ReplicaFailedError
 from storage.replica.local import LocalReplica
 from storage.replicator.damage_repair import DAMAGES_A_ROUND
 from storage.rpc.bundles import read_bundle
+
+log = get_logger()
 
 
 @dataclass(slots=True)
@@ -68,8 +71,9 @@ class LostRecords:
             try:
                 if page := await self.peers[number].read(reads.DAMAGES, after, DAMAGES_A_ROUND):
                     pages[number] = page
-            except ReplicaFailedError:
+            except ReplicaFailedError as error:
                 self.silent.add(number)
+                log.warning("cannot list damaged records", device=number, reason=str(error))
         return pages
 
     def _old_voters(self, damage: Damage) -> list[int]:
@@ -85,8 +89,6 @@ class LostRecords:
 
     async def _copy_if_lost(self, damage: Damage, voters: Sequence[int]) -> bool:
         """Return false if the device needs the record and has not stored it."""
-        if await self._has_version(damage):
-            return True
         records = await self._read_versions(damage, voters)
         for number, record in records.items():
             current = [other for other in records.values() if not outranks(record, other)]
@@ -95,11 +97,13 @@ class LostRecords:
                 for other in current
             )
             if is_lost and len(current) >= majority(len(voters)) and record.changed <= self.until:
+                if await self._has_record(damage, record):
+                    return True
                 copy, source = Copy(damage.name_hash, record, None), self.peers[number]
                 await copy_record(
                     copy, damage.policy, source, self.local, self.duty, Authority.MAJORITY
                 )
-                return await self._has_version(damage)
+                return await self._has_record(damage, record)
         return True
 
     async def _read_versions(
@@ -118,7 +122,12 @@ class LostRecords:
                     records[number] = record
         return records
 
-    async def _has_version(self, damage: Damage) -> bool:
-        """Read a bundle, because a device without a vote refuses to read a single version."""
+    async def _has_record(self, damage: Damage, record: ObjectRecord) -> bool:
+        """Return whether the device has this write or a newer one."""
+        # A device without a vote refuses to read a single version.
         _, copies = await read_bundle(self.local, damage.policy, [damage.name_hash])
-        return any(copy.record.version_id == damage.version_id for copy in copies)
+        return any(
+            copy.record.write_id == record.write_id or not outranks(record, copy.record)
+            for copy in copies
+            if copy.record.version_id == damage.version_id
+        )

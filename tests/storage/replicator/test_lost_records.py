@@ -78,3 +78,18 @@ async def test_a_newcomer_gets_all_pages_of_lost_records(autojump_clock, has_sil
         with patch("storage.replicator.lost_records.DAMAGES_A_ROUND", 2):
             await fill(env, 3)
         assert len(await env.devices[3].replica.read(reads.DAMAGES, b"", 100)) == 7
+
+
+async def test_an_older_write_on_the_newcomer_does_not_hide_a_loss(autojump_clock):
+    async with memory_store(devices=4, replicas=4) as env:
+        old, new, known = build_ring(3, 3), ring_without_device_2(), env.placement.known
+        coming = Placement(new, new, {0: new}, known)
+        env.placement.adopt(Placement(old, old, {0: old}, known, coming, Way()))
+        container = await made(env)
+        await put(env, container, "key", SMALL)
+        await fill(env, 3)
+        await put(env, container, "key", SMALL)
+        for number in range(3):
+            await damage(env, number, "key")
+        await fill(env, 3)
+        assert len(await env.devices[3].replica.read(reads.DAMAGES, b"", 100)) == 1
