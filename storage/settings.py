@@ -82,7 +82,7 @@ class StorageSettings:
     keeper_nice: int = setting(
         10,
         "Added to the keeper's nice value, so that clients' requests get the CPU first, except "
-        "during a ring change or a backlog of repairs.",
+        "during a ring change or a backlog of repairs, and while it follows a primary site.",
         low=0,
         high=19,
     )

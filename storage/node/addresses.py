@@ -70,7 +70,12 @@ def _check_move(identity: NodeIdentity, rings: Rings, address: str) -> str:
     """Return the address that a node moves from; raise OperatorError if it must not move."""
     former = identity.former_address if is_moving(identity, rings) else identity.address
     if former not in rings.members:
-        if listed := listed_address(rings, identity.number):
+        if (listed := listed_address(rings, identity.number)) == address:
+            raise OperatorError(
+                f"the cluster expects this node at {listed}, but this data folder has no record "
+                "of a move there; another machine has probably taken its place"
+            )
+        if listed:
             raise OperatorError(f"the cluster expects this node at {listed}; {advice_for(listed)}")
         raise OperatorError("this node was removed from the cluster; let it join again")
     if address != former and address in rings.members:
