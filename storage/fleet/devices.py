@@ -67,6 +67,7 @@ class Change:
         edit: is applied to each ring.
         rings: the rings to start from; by default the node's.
         dead, supersedes: see `plan_change`.
+        unedited: the cluster's rings, if `rings` have other policies or partitions.
 
     Attributes:
         new_spaces: the space of the devices that it adds, for the preview.
@@ -83,6 +84,7 @@ class Change:
         *,
         dead: Collection[int] = (),
         supersedes: bool = False,
+        unedited: Rings | None = None,
     ) -> None:
         self._running = running
         self._node = running.node
@@ -94,7 +96,7 @@ class Change:
         self.plan: Plan = plan_change(
             rings, cluster_id, edit, now_hours, dead=dead, supersedes=supersedes, hasher=hasher
         )
-        self._base, self._proposed = rings.file, self.plan.file
+        self._base, self._proposed = (unedited or rings).file, self.plan.file
 
     async def preview(self) -> Preview:
         """Return what the change will do, without changing anything."""
@@ -164,7 +166,8 @@ class QueueableChange(Change):
             check_capacity(rings.file)
             rings = rings_after_queue(rings.file, now_hours, running.node.store.hasher)
         start = with_requested_policies(rings, request, now_hours)
-        super().__init__(running, partial(apply_request, request, rings), start, dead=dead)
+        edit = partial(apply_request, request, rings)
+        super().__init__(running, edit, start, dead=dead, unedited=rings)
 
     async def preview(self) -> Preview:
         """See `Change`. The space that earlier changes will leave is not known.

@@ -194,10 +194,10 @@ class Healer:
         if reason := find_overfull(await incoming_bytes(node, plan), spaces_of(reports.values())):
             return self._refuse(question, Hold(Guard.TOO_FULL, reason))
         with node.epochs.request():
-            is_chosen = await Decisions(node.store).decide(plan.file)
-        if is_chosen:
+            chosen = await Decisions(node.store).start_change(rings.file, plan.file)
+        if chosen is not None:
             log.warning("automatic repair has begun", marked_out=down, taken_back=ready)
-            install_rings(self._world, node, node.folder.rings, plan.file)
+            install_rings(self._world, node, node.folder.rings, chosen)
         return None
 
     def _refuse(self, question: object, hold: Hold) -> Hold:

@@ -161,7 +161,10 @@ class Mover:
                 rings, cluster_id, lambda _: None, now_hours, dead=dead, hasher=node.store.hasher
             )
         )
-        await self._take(plan.file)
+        with node.epochs.request():
+            chosen = await self._decisions.start_change(rings.file, plan.file)
+        if chosen is not None:
+            install_rings(self._world, node, self._folder, chosen)
 
     def _find_gone(self, rings: Rings, nodes: Mapping[str, NodeFacts | None]) -> set[int]:
         """Return the devices that have been silent for too long since the change began."""

@@ -217,12 +217,13 @@ class Reweighting:
             return f"{subject}, because {reason}"
         back = step_back(rings.file)  # newcomers lose their vote first; the next round goes on
         with node.epochs.request():
-            is_chosen = await Decisions(node.store).decide(back or plan.file)
-        if is_chosen:
-            install_rings(self._world, node, node.folder.rings, back or plan.file)
-        if is_chosen and not weights:
+            chosen = await Decisions(node.store).start_change(rings.file, back or plan.file)
+        if chosen is None:
+            return ""
+        install_rings(self._world, node, node.folder.rings, chosen)
+        if not weights:
             log.warning("moving data so that it survives the loss of any node")
-        elif is_chosen and not back:
+        elif not back:
             values = {str(number): one.value for number, one in weights.items()}
             log.warning("adjusting weights to device capacity", weights=values)
             self._changed_at = self._world.clock.monotonic_s()

@@ -30,7 +30,8 @@ async def plan_split(running: Running, policy: Policy) -> Change:
         OperatorError: a node does not respond or is too old, or the rings would be too large.
     """
     await running.node.features.check(SPLIT_RINGS)
-    change = Change(running, lambda _: None, with_split_ring(running.node.follower.rings, policy))
+    rings = running.node.follower.rings
+    change = Change(running, lambda _: None, with_split_ring(rings, policy), unedited=rings)
     size_bytes, limit = len(change.plan.file.dump()), RpcSettings().message_bytes_max
     if size_bytes >= limit:
         raise OperatorError(f"the rings would take {size_bytes} bytes; nodes can send {limit}")

@@ -98,8 +98,11 @@ class Decisions:
         for _ in range(ATTEMPTS_MAX):
             if await self.decide(file):
                 return file
-            newest = await self.newest(base.epoch) if base.stage is Stage.REST else None
-            if newest is None or newest != replace(
+            if base.stage is not Stage.REST:
+                break
+            if (newest := await self.newest(base.epoch)) is None:
+                continue  # they were replaced during the read
+            if newest != replace(
                 base, cluster_id=file.cluster_id, epoch=newest.epoch, floor=newest.floor
             ):
                 break

@@ -12,7 +12,14 @@ from ring import RingInputError
 from storage.device.space import DeviceSpace
 from storage.fleet import mover, queue_duty
 from storage.fleet.change_watch import wait_for_rest
-from storage.fleet.devices import DeviceSpec, add_device, change_class, device_like, prepare_device
+from storage.fleet.devices import (
+    DeviceSpec,
+    add_device,
+    change_class,
+    change_policies,
+    device_like,
+    prepare_device,
+)
 from storage.fleet.fence import Fence
 from storage.fleet.health import check_rings
 from storage.fleet.removal import cancel_change, plan_removal
@@ -170,7 +177,7 @@ def test_fences_during_its_planning_do_not_keep_a_change_from_starting(resume, m
 
         monkeypatch.setattr("storage.fleet.move_sizes.moving_bytes", fence)
         follower = running.node.follower
-        _, first = change_class(running, 0, "ssd")
+        first = await change_policies(running, lambda old: old.adding(parse_policy("cold=2", 1)))
         await fence()
         floor = follower.rings.file.floor
         await submit(running, first)
