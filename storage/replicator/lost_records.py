@@ -97,13 +97,15 @@ class LostRecords:
                 for other in current
             )
             if is_lost and len(current) >= majority(len(voters)) and record.changed <= self.until:
-                if await self._has_record(damage, record):
+                # A replaced disk was a voter too, and may never have accepted this write.
+                is_decided = len(current) >= majority(len(voters) + (not self.local.is_filled))
+                if not await self._needs(damage, record, is_decided):
                     return True
                 copy, source = Copy(damage.name_hash, record, None), self.peers[number]
                 await copy_record(
                     copy, damage.policy, source, self.local, self.duty, Authority.MAJORITY
                 )
-                return await self._has_record(damage, record)
+                return not await self._needs(damage, record, is_decided)
         return True
 
     async def _read_versions(
@@ -122,12 +124,17 @@ class LostRecords:
                     records[number] = record
         return records
 
-    async def _has_record(self, damage: Damage, record: ObjectRecord) -> bool:
-        """Return whether the device has this write or a newer one."""
+    async def _needs(self, damage: Damage, record: ObjectRecord, is_decided: bool) -> bool:
+        """Return whether the device lacks a record. Only a decided one may displace a payload."""
         # A device without a vote refuses to read a single version.
         _, copies = await read_bundle(self.local, damage.policy, [damage.name_hash])
-        return any(
-            copy.record.write_id == record.write_id or not outranks(record, copy.record)
-            for copy in copies
-            if copy.record.version_id == damage.version_id
+        own = next(
+            (one.record for one in copies if one.record.version_id == damage.version_id), None
         )
+        if own is None:
+            return True
+        if own.changed >= record.changed or not outranks(record, own):
+            return False
+        if own.write_id == record.write_id:
+            return own.location.where == Where.DAMAGED
+        return is_decided

@@ -7,6 +7,7 @@ import trio
 
 from storage.duties.duty import free_duty
 from storage.placement.voters import Placement, Way
+from storage.proxy.engine import Attributes
 from storage.replica import reads
 from storage.replicator import handoff_return
 from storage.replicator.obsolete import ObsoleteRecords
@@ -93,3 +94,24 @@ async def test_an_older_write_on_the_newcomer_does_not_hide_a_loss(autojump_cloc
             await damage(env, number, "key")
         await fill(env, 3)
         assert len(await env.devices[3].replica.read(reads.DAMAGES, b"", 100)) == 1
+        amended = await env.store.amend_object(
+            container, "key", lambda _: Attributes("a/b", {}, {})
+        )
+        await fill(env, 3)
+        name_hash = env.store.hasher(container.account, container.name, "key")
+        _, (copy,) = await env.devices[3].replica.read(reads.BUNDLE, 0, [name_hash])
+        assert copy.record.changed == amended.changed
+
+
+async def test_half_of_the_voters_cannot_displace_an_intact_copy(autojump_clock):
+    async with memory_store(devices=2, replicas=2) as env:
+        container, both, one = await made(env), build_ring(2, 2), build_ring(1, 1)
+        await put(env, container, "key", SMALL)
+        env.placement.adopt(Placement(both, both, {0: one}, env.placement.known))
+        await put(env, container, "key", SMALL)  # like a failed write, it reaches only device 0
+        env.placement.adopt(Placement(both, both, {0: both}, env.placement.known))
+        await damage(env, 0, "key")
+        env.devices[1].replica.is_filled = False
+        await fill(env, 1)
+        env.devices[1].replica.is_filled = True
+        assert await env.devices[1].replica.read(reads.DAMAGES, b"", 100) == []
