@@ -180,7 +180,8 @@ def reported_pace(reports: Iterable[Report | None]) -> Pace:
 
 def reported_load(reports: Iterable[Report | None]) -> float:
     """Return how many times longer work takes on the busiest machine, for which each step waits."""
-    return max([1.0, *(float(keeper_status(report).get(LOAD, 0)) for report in reports)])
+    # The steps mostly wait for timers, so a slight overload does not delay them.
+    return max([1.0, *(float(keeper_status(report).get(LOAD, 0)) - 1 for report in reports)])
 
 
 def progress_text(progress: Mapping[str, Any]) -> str:

@@ -185,8 +185,8 @@ def test_the_pace_of_an_overloaded_cluster_does_not_mislead_later_previews():
     def report(load):
         return {"roles": [{"role": "keeper", "status": {"load_per_core": load}}]}
 
-    assert reported_load([report(0.2), None]) == 1
-    load = reported_load([report(0.2), report(10)])
+    assert reported_load([report(1.5), None]) == 1
+    load = reported_load([report(0.2), report(11)])
     meter = ProgressMeter(Amounts(100 * MIB), Amounts(), load)
     for now_s, copied in ((0, 0), (20, 100 * MIB)):
         meter.record(now_s, {"a": Amounts(copied)}, is_filled=False)
