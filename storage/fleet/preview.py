@@ -22,7 +22,7 @@ from storage.placement.node_file import rpc_address
 from storage.placement.rings import open_rings
 from storage.settings import StorageSettings
 
-# The assumed rates of copying, until a change has measured one.
+# The assumed rates of copying. A measured pace replaces the first; the others still bound it.
 DEVICE_BYTES_PER_S: Final = 64 * 2**20
 FILES_PER_S: Final = 300
 RECORDS_PER_S: Final = 5000
@@ -38,7 +38,7 @@ class Preview:
         copies_min: the lowest number of good copies of anything at any moment.
         devices: how full the devices will be that remain, and that report their space.
         shortage: which device lacks the space for its share; empty if the data fits.
-        is_queued: whether it waits for other changes. Only a new device's space is checked then.
+        is_queued: whether it waits for other changes. The preview then checks only a new device.
     """
 
     moved_bytes: int
