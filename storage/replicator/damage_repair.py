@@ -41,11 +41,11 @@ class RepairReport:
     """The result of a round.
 
     Attributes:
-        mended: copies that were repaired.
+        repaired: copies that were repaired.
         left: copies that were not: no replica has them undamaged, or none answers.
     """
 
-    mended: int = 0
+    repaired: int = 0
     left: int = 0
 
 
@@ -106,7 +106,7 @@ class DamageRepair:
             elif await self._mend(damage):
                 _MENDED.reached()
                 self._retries.pop(damage.key, None)
-                report.mended += 1
+                report.repaired += 1
             else:
                 delay_s = min(2 * retry.delay_s, RETRY_DELAY_S_MAX)
                 at_s = self._clock.monotonic_s() + retry.delay_s

@@ -115,7 +115,7 @@ class ReplicationDuty:
             repaired = 0
             if self._node.devices[number].replica.failed is None:
                 with isolate(f"the damaged copies of device {number}"):
-                    repaired = (await self._repairs[number].run_once()).mended
+                    repaired = (await self._repairs[number].run_once()).repaired
                     self._count("payloads_mended", repaired)
             return 2 * repaired >= DAMAGES_A_ROUND  # some are overwritten before their turn
 

@@ -48,9 +48,9 @@ async def test_a_damaged_copy_is_made_whole(autojump_clock: object, data: bytes)
         for number in (0, 2):
             await damage(env, number, "o")
         assert (await agreed(env)).distances == {1: 1, 3: 1}
-        assert await repair_of(env, 0).run_once() == RepairReport(mended=1)
+        assert await repair_of(env, 0).run_once() == RepairReport(repaired=1)
         assert (await agreed(env)).distances == {2: 1, 3: 1}
-        assert await repair_of(env, 2).run_once() == RepairReport(mended=1)
+        assert await repair_of(env, 2).run_once() == RepairReport(repaired=1)
         counts = await agreed(env)
         assert (counts.distances, counts.short) == ({3: 2}, 0)
 
@@ -117,5 +117,5 @@ async def test_an_older_write_repairs_nothing(autojump_clock, has_intact_copy):
         env.devices[first].replica.failed = None
         for number in (0,) if has_intact_copy else (0, second):
             await damage(env, number, "o")
-        assert (await repair_of(env, 0).run_once()).mended == has_intact_copy
+        assert (await repair_of(env, 0).run_once()).repaired == has_intact_copy
         assert bool(await env.devices[0].replica.read(reads.DAMAGES, b"", 1)) != has_intact_copy

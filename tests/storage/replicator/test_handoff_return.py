@@ -49,10 +49,10 @@ async def test_a_voter_whose_payload_rotted_gets_it_anew(
         back = HandoffReturn(env.placement, replicas, replicas[away], duty, env.store.collector)
         assert (await back.run_once()).returned == 0
         if are_both_damaged:
-            assert (await repair_of(env, voter).run_once()).mended == 1
+            assert (await repair_of(env, voter).run_once()).repaired == 1
         assert (await back.run_once()).returned == 1
-        _, (mended,) = await replicas[voter].read(reads.BUNDLE, 0, [name_hash])
-        assert mended.payload == SMALL
+        _, (repaired,) = await replicas[voter].read(reads.BUNDLE, 0, [name_hash])
+        assert repaired.payload == SMALL
         assert await replicas[away].read(reads.BUNDLE, 0, [name_hash]) == (1, [])
 
 
