@@ -25,7 +25,7 @@ COPY --from=build /opt/atoll /opt/atoll
 COPY container/bin/ /usr/local/bin/
 COPY container/trim.sh /
 # A new named volume inherits the mode of its mount point, which lets any uid write to it.
-RUN sh /trim.sh && rm /trim.sh && mkdir -p -m 1777 /data /bitnami/minio/data
+RUN sh /trim.sh && rm /trim.sh && mkdir -p -m 1777 /data /data1 /data2 /data3 /data4 /bitnami/minio/data
 # MinIO's Helm chart runs the entry point by this name.
 RUN ln -s /usr/local/bin/entrypoint /usr/bin/docker-entrypoint.sh
 

@@ -81,6 +81,9 @@ LAYOUT_CONFLICTS = "storage.processes.planning:layout_conflicts"
 NODE_DEFAULTS = "storage.placement.node_file:default_settings"
 """Returns the settings that a cluster's node has unless they are set: ``def f(disk, data)``."""
 
+FORM_CLUSTER = "storage.formation.start:form"
+"""Makes a data folder a member of a described cluster: ``def f(config, data, world)``."""
+
 MASTER_KEYS = "storage.s3.encryption.node_keys:install_node_keys"
 """Gives each engine of a node the cluster's master key: ``def install(store, data)``."""
 
@@ -206,6 +209,7 @@ CONFIG_SECTIONS: Mapping[str, str] = MappingProxyType(
         "aws": "atoll.aws.settings:AwsApiSettings",
         "s3": "storage.s3.settings:S3Settings",
         "provision": "storage.s3.provision_settings:ProvisionSettings",
+        "formation": "storage.formation.settings:FormationSettings",
         "multipart": "storage.proxy.multipart.multipart:MultipartSettings",
         "identity": "identity.settings:IdentitySettings",
         "image": "image.settings:ImageSettings",

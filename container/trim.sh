@@ -12,7 +12,7 @@ from py_compile import PycInvalidationMode, compile
 
 import atoll.role, atoll.up.start, storage.minio.admin, storage.minio.command
 import storage.buckets.changes, storage.buckets.cli, storage.buckets.restore_command
-import storage.minio.client.command
+import storage.formation.notes, storage.formation.start, storage.minio.client.command
 import alembic.runtime.migration, sqlalchemy.dialects.sqlite
 from atoll import registry
 

@@ -22,7 +22,7 @@ from atoll.world import Disk
 WHERE: Final = "the cluster's settings"
 NODE_ONLY: Final = (
     *("*listen", "*folder", "*folders", "*_file", "*.zone", "*.tls*"),
-    *("placement.*", "provision.*", "transit.*", "supervisor.user", "database.url"),
+    *("placement.*", "provision.*", "formation.*", "transit.*", "supervisor.user", "database.url"),
     *("server.name", "server.nodes", "device.count", "device.classes", "storage.volume_host"),
     *("bus.url", "bus.homes", "bus.host", "bus.address", "identity.home"),
     *("control.services", "control.shared_services", "control.agents"),

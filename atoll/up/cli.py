@@ -89,6 +89,8 @@ def up(
     from functools import partial
 
     from atoll.data_folder import DataFolder, refuse_minio_data
+    from atoll.registry import FORM_CLUSTER, load
+    from atoll.supervisor.lock import holder
     from atoll.up.environment import WEBHOOKS, settings_in
     from atoll.up.flags import parse_assignment
     from atoll.up.restart import VARIABLE, Restart
@@ -98,12 +100,15 @@ def up(
     folder, world, environment = DataFolder(data.absolute()), real_world(), dict(os.environ)
     refuse_minio_data(folder.root)
     variables = settings_in(os.environ)
-    for name in ("ATOLL_SECRET_KEY", WEBHOOKS, VARIABLE):  # other programs would inherit them
-        os.environ.pop(name, None)
+    for name in ("ATOLL_SECRET_KEY", "ATOLL_CLUSTER_SECRET", WEBHOOKS, VARIABLE):
+        os.environ.pop(name, None)  # other programs would inherit them
     by_flag = {"--set": dict(map(parse_assignment, assignments)), **_settings_by_flag(options)}
     saves = save and VARIABLE not in environment
     read = partial(_read_request, folder, config_file, variables, by_flag, registry, saves=saves)
     request = read()
+    if request.config.explicit().get("formation.nodes") and holder(folder.lock) is None:
+        load(FORM_CLUSTER)(request.config, folder.root, world)
+        request = read()  # with the cluster's settings
     restart = Restart(request, read, environment, world)
     sys.exit(start(request, world, detached=detached, restart=restart))
 

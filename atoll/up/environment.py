@@ -37,6 +37,7 @@ def settings_in(environment: Mapping[str, str]) -> dict[str, object]:
         "provision.access_key": read_variable(environment, "ATOLL_ACCESS_KEY"),
         "provision.secret_key": read_variable(environment, "ATOLL_SECRET_KEY"),
         "provision.buckets": re.findall(r"[^,;\s]+", read_variable(environment, "ATOLL_BUCKETS")),
+        "formation.secret": read_variable(environment, "ATOLL_CLUSTER_SECRET"),
         "s3.minio_webhook_targets": _json_in(environment, WEBHOOKS),
     }
     return {name: value for name, value in settings.items() if value}

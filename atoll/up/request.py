@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shlex
 from contextlib import suppress
 from dataclasses import dataclass
@@ -134,6 +135,7 @@ def check_running(request: StartRequest, running: Config | None, world: World) -
         return ["The cloud runs an earlier version. Flags apply only after a restart."]
     if differing := differences(request.variables, request.config, running):
         names = ", ".join(f"ATOLL_{name.partition('.')[2].upper()}" for name in differing)
+        names = re.sub(r"ATOLL_SECRET\b", "ATOLL_CLUSTER_SECRET", names)
         raise OperatorError(f"the running cloud was started without this {names}; stop it first")
     elsewhere = {*request.flags, *request.defaults}
     in_file = [name for name in request.config.explicit() if name not in elsewhere]

@@ -13,6 +13,7 @@ from atoll.cli import run
 from atoll.cluster import FILE_NAME as CLUSTER_FILE
 from atoll.data_folder import refuse_minio_data
 from atoll.errors import OperatorError
+from storage.minio.distributed import describe
 from storage.minio.environment import (
     MORE_DISKS,
     is_several_folders,
@@ -69,16 +70,24 @@ def server(
     anonymous: bool,
     assignments: tuple[str, ...],
 ) -> None:
-    """Run the store and its console, with their data in FOLDER."""
-    if len(folders) > 1 or is_several_folders(folders[0]):
+    """Run the store and its console, with their data in FOLDER.
+
+    URLs such as http://node{1...4}/data{1...2} describe a cluster, of which this is one node.
+    """
+    is_cluster = any("://" in one for one in folders)
+    if not is_cluster and (len(folders) > 1 or is_several_folders(folders[0])):
         raise OperatorError(f"server takes one folder; {MORE_DISKS}")
     if anonymous:
         warn("--anonymous has no effect; the log may name buckets, objects and users")
     environment = translate(os.environ)
-    folder = choose_folder(Path(folders[0]), os.environ)
-    refuse_minio_data(folder)
-    settings = read_settings(os.environ, _listen(console_address))
-    settings |= read_tls_settings(os.environ, certs_dir, is_bitnami=has_bitnami_volume())
+    tls = read_tls_settings(os.environ, certs_dir, is_bitnami=has_bitnami_volume())
+    settings = read_settings(os.environ, _listen(console_address)) | tls
+    if is_cluster:
+        folder, description = describe(folders, _listen(address), has_tls=bool(tls))
+        settings |= description
+    else:
+        folder = choose_folder(Path(folders[0]), os.environ)
+        refuse_minio_data(folder)
     if not (folder / CLUSTER_FILE).exists():
         environment["ATOLL_BUCKETS"] = ",".join([environment["ATOLL_BUCKETS"], *_buckets(folder)])
         folder /= SUBFOLDER

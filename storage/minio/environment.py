@@ -20,7 +20,7 @@ from storage.minio.webhooks import read_webhooks
 
 FOLDER_VARIABLES: Final = ("MINIO_VOLUMES", "MINIO_DATA_DIR")
 BITNAMI_CERTS: Final = Path("/certs")
-MORE_DISKS: Final = "add disks or nodes with atoll device and atoll cluster"
+MORE_DISKS: Final = "list disks and nodes as in: server http://node{1...4}/data{1...2}"
 _CERTIFICATE: Final = "public.crt"
 _KEY: Final = "private.key"
 _TLS_SUFFIXES: Final = (".cer", ".cert", ".crt", ".der", ".key", ".p12", ".pem", ".pfx")

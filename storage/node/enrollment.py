@@ -61,7 +61,7 @@ async def fetch_secrets(world: World, ticket: Ticket, seed: str) -> Cluster:
         with trio.fail_after(DEADLINE_S):
             async with aclosing(await world.network.connect(seed)) as stream:
                 await stream.send(request)
-                response = await _receive(stream, FILE_SIZE_BYTES_MAX)
+                response = await receive_up_to(stream, FILE_SIZE_BYTES_MAX)
     except (OSError, trio.TooSlowError) as error:
         reason = str(error) or "timed out"
         raise OperatorError(
@@ -81,9 +81,9 @@ async def serve_enrollment(world: World, data: Path, stream: Stream) -> bool:
 
     The caller sets a deadline, handles OSError, and closes the stream.
     """
-    if not isinstance(stream, _Peekable) or await stream.peek() != MAGIC[:1]:
+    if not await starts_with(stream, MAGIC):
         return False
-    request = await _receive(stream, _REQUEST.size)
+    request = await receive_up_to(stream, _REQUEST.size)
     try:
         response = _GRANTED + _grant(world, require_cluster(world.disk, data), request)
         log.info("a join token was accepted")
@@ -112,7 +112,12 @@ def _grant(world: World, cluster: Cluster, request: bytes) -> bytes:
     return sealer.seal(envelope, request)
 
 
-async def _receive(stream: Stream, size_bytes: int) -> bytes:
+async def starts_with(stream: Stream, magic: bytes) -> bool:
+    """Return whether a new connection has the first byte of a protocol; consumes nothing."""
+    return isinstance(stream, _Peekable) and await stream.peek() == magic[:1]
+
+
+async def receive_up_to(stream: Stream, size_bytes: int) -> bytes:
     """Return what arrives until there is this much, or the stream ends."""
     data = bytearray()
     while len(data) < size_bytes and (more := await stream.receive()):

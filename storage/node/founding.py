@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from atoll.cluster import Cluster, create_cluster, write_cluster
@@ -12,7 +13,7 @@ from atoll.world import World
 from storage.data_folder import StorageFolder
 from storage.device.folder import DeviceFolder
 from storage.device.index_home import choose_parent
-from storage.model.policies import first_policies, write_policies
+from storage.model.policies import Policies, first_policies, write_policies
 from storage.placement.device_classes import admits, shortage
 from storage.placement.first_rings import RingPlace, make_ring, weigh
 from storage.placement.node_file import NodeIdentity, write_node
@@ -85,17 +86,7 @@ def found_cluster(
     choose_parent(world.disk, config[DeviceSettings].index_folders)
     wanted = first_policies(policies)
     numbers = range(node.devices)
-    widths = dict.fromkeys((ACCOUNTS, CONTAINERS), min(wanted.default.voter_count, node.devices))
-    for policy in wanted.all:
-        present = sum(admits(policy, node.class_of(one)) for one in numbers)
-        needed = policy.width if policy.is_erasure else 1
-        if policy.device_class and present < needed:
-            raise RefusedError(shortage(policy, needed, present))
-        if policy.is_erasure and policy.width > node.devices:
-            raise RefusedError(
-                f"policy {policy.name} ({policy.shape}) needs {policy.width} devices from the start"
-            )
-        widths[policy.ring_name] = min(policy.width, present)
+    widths = first_widths(wanted, [node.class_of(one) for one in numbers])
     cluster = replace(create_cluster(world), uses_tls=uses_tls)
     listen = node.listen if saves_listen else ""
     identity = NodeIdentity(_node_id(world), 0, node.address, name, listen=listen)
@@ -105,14 +96,52 @@ def found_cluster(
     zone = node.zone or 1
     places = [RingPlace(one, zone, node.front, node.address, node.class_of(one)) for one in numbers]
     places = weigh(world, places, [folder.device(one) for one in numbers])
-    write_policies(world.disk, folder.rings, wanted)
-    by_ring = {one.ring_name: one for one in wanted.all}
+    create_rings(world, folder, cluster, wanted, widths, places)
+    return cluster
+
+
+def first_widths(policies: Policies, classes: Sequence[str]) -> dict[str, int]:
+    """Return the replicas of each ring of a new cluster, given the classes of its devices.
+
+    Raises:
+        RefusedError: there are too few devices.
+    """
+    widths = dict.fromkeys((ACCOUNTS, CONTAINERS), min(policies.default.voter_count, len(classes)))
+    for policy in policies.all:
+        present = sum(admits(policy, one) for one in classes)
+        needed = policy.width if policy.is_erasure else 1
+        if policy.device_class and present < needed:
+            raise RefusedError(shortage(policy, needed, present))
+        if policy.is_erasure and policy.width > len(classes):
+            raise RefusedError(
+                f"policy {policy.name} ({policy.shape}) needs {policy.width} devices from the start"
+            )
+        widths[policy.ring_name] = min(policy.width, present)
+    return widths
+
+
+def create_rings(
+    world: World,
+    folder: StorageFolder,
+    cluster: Cluster,
+    policies: Policies,
+    widths: Mapping[str, int],
+    places: Sequence[RingPlace],
+) -> None:
+    """Write the rings file of a new cluster. Nodes are numbered in the order of their devices."""
+    write_policies(world.disk, folder.rings, policies)
+    by_ring = {one.ring_name: one for one in policies.all}
     for ring, width in widths.items():
         make_ring(world, folder.rings, ring, places, width, by_ring.get(ring))
     file = read_rings(world.disk, folder.rings).file
-    file = replace(file, cluster_id=cluster.cluster_id, nodes={node.address: 0})
-    write_rings(world.disk, folder.rings, file)
-    return cluster
+    nodes = {at: number for number, at in enumerate(dict.fromkeys(one.rpc for one in places))}
+    write_rings(world.disk, folder.rings, replace(file, cluster_id=cluster.cluster_id, nodes=nodes))
+
+
+def are_new(rings: RingsFile, devices: Sequence[int]) -> bool:
+    """Return whether devices are being added to the rings, and have never had a vote."""
+    voters = {one.id for one in open_rings(rings, "the new rings").by_name[ACCOUNTS].devices if one}
+    return rings.stage is Stage.FILLING and voters.isdisjoint(devices)
 
 
 def settle_in(
@@ -130,10 +159,8 @@ def settle_in(
     A machine that was erased and joins at its old address gets its old devices. These have lost
     acknowledged writes, so they must not vote before they are filled.
     """
-    voters = {one.id for one in open_rings(rings, "the new rings").by_name[ACCOUNTS].devices if one}
-    are_new = rings.stage is Stage.FILLING and voters.isdisjoint(devices)
     make_folder(world, folder, config, cluster, identity)
-    format_devices(world, folder, config, cluster, devices, is_filled=are_new)
+    format_devices(world, folder, config, cluster, devices, is_filled=are_new(rings, devices))
     if users:
         world.disk.replace(folder.users, users)
     write_rings(world.disk, folder.rings, rings)

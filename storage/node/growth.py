@@ -76,22 +76,26 @@ class Growth:
             OperatorError: it runs, its rings are changing, or its files are damaged.
         """
         with keep_stopped(disk, folder.root):
-            rings, cluster = self._read_rings(disk, folder), require_cluster(disk, folder.root)
-            file = self._grown(rings, cluster.cluster_id)
-            disk.replace(folder.standalone_volumes, b"")
-            # Servers, volumes and routers know their host by its name, so `name` cannot change it.
-            write_member(disk, folder.root, Member(os.uname().nodename, is_host=self.is_host))
-            update_cluster(disk, folder.root, lambda old: replace(old, uses_tls=self.uses_tls))
-            write_rings(disk, folder.rings, file)
-            # The node keeps its ID, which names the watermarks of its volumes.
-            identity = replace(
-                ALONE,
-                address=self.node.address,
-                name=self.name,
-                former_address=min(rings.members),
-                listen=self.node.listen if self.saves_listen else "",
-            )
-            write_node(disk, folder.root, identity)
+            self.convert(disk, folder)
+
+    def convert(self, disk: Disk, folder: StorageFolder) -> None:
+        """Like `apply`, for a caller that keeps the node stopped."""
+        rings, cluster = self._read_rings(disk, folder), require_cluster(disk, folder.root)
+        file = self._grown(rings, cluster.cluster_id)
+        disk.replace(folder.standalone_volumes, b"")
+        # Servers, volumes and routers know their host by its name, so `name` cannot change it.
+        write_member(disk, folder.root, Member(os.uname().nodename, is_host=self.is_host))
+        update_cluster(disk, folder.root, lambda old: replace(old, uses_tls=self.uses_tls))
+        write_rings(disk, folder.rings, file)
+        # The node keeps its ID, which names the watermarks of its volumes.
+        identity = replace(
+            ALONE,
+            address=self.node.address,
+            name=self.name,
+            former_address=min(rings.members),
+            listen=self.node.listen if self.saves_listen else "",
+        )
+        write_node(disk, folder.root, identity)
 
     def _read_rings(self, disk: Disk, folder: StorageFolder) -> Rings:
         refuse_newer_record(disk, folder.root)

@@ -29,6 +29,7 @@ from storage.data_folder import StorageFolder
 from storage.device.folder import DEVICE_ENTRIES, DeviceFolder
 from storage.device.index_home import choose_parent
 from storage.device.mounts import locate_devices
+from storage.formation.settings import FormationSettings, listening_address
 from storage.placement.device_classes import choose_classes
 from storage.placement.first_rings import (
     FIRST_RING,
@@ -76,6 +77,10 @@ def prepare(config: Config, data: Path, world: World) -> Bootstrap:
     cluster = read_cluster(world.disk, data)
     moved = locate_devices(world, folder, cluster.cluster_id, numbers) if cluster else []
     notes = (*moved, *redundancy_notes(rings))
+    if config[FormationSettings].nodes:
+        from storage.formation.notes import formation_notes  # slow to import
+
+        notes += tuple(formation_notes(world.disk, config[FormationSettings], rings))
     instances = _instances(config, numbers, identity)
     volumes = _volume_instance(config, folder, world.disk, instances[: len(numbers)])
     return Bootstrap((*instances, volumes), screen, notes)
@@ -181,7 +186,8 @@ def _instances(
         for number in numbers
     )
     after = tuple(disk.name for disk in disks)
-    listen = (config[ServerSettings].listen, *([identity.address] if identity.address else []))
+    for_nodes = [listening_address(config, identity.address)] if identity.address else []
+    listen = (config[ServerSettings].listen, *for_nodes)
     # The first worker creates the buckets, so that the others only find them.
     first = ("worker-0",) if config[ProvisionSettings].buckets else ()
     workers = tuple(

@@ -13,6 +13,7 @@ from atoll.roles import Bootstrap
 from atoll.supervisor.node_list import read_nodes
 from atoll.world import World
 from storage.data_folder import StorageFolder
+from storage.formation.record import FILE_NAME as FORMATION_FILE
 from storage.placement.device_classes import class_of
 from storage.placement.first_rings import check_policies, is_complete
 from storage.processes import bootstrap
@@ -40,6 +41,8 @@ def layout_conflicts(config: Config, data: Path, world: World) -> list[str]:
     if not is_complete(world.disk, StorageFolder(data).rings):
         return []
     rings, nodes = newest_rings(world.disk, data), len(read_nodes(DataFolder(data).nodes))
+    if FORMATION_FILE in world.disk.entries(data):
+        nodes = len(rings.members)  # all of them have the same flags
     conflicts = bootstrap.count_conflicts(config, data, rings, nodes or 1)
     if config[ServerSettings].nodes is not None and not nodes:
         conflicts.append(f"{data} has a single node; --nodes needs a new folder, given by --data")

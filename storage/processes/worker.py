@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Awaitable, Mapping
 from dataclasses import replace
 from functools import partial
@@ -47,6 +48,7 @@ from storage.device.probe import fail_deadly
 from storage.fleet.mover import ring_handlers
 from storage.fleet.recovery import recovery_handlers
 from storage.fleet.remote_replacement import replacement_handlers
+from storage.formation.member import serve_inquiry
 from storage.metrics import (
     HEDGED_READS,
     METHODS,
@@ -138,7 +140,7 @@ async def main(context: RoleContext) -> None:
             await catch_up(node, config[SupervisorSettings].ready_deadline_s / 3, context.stopping)
             await nursery.start(serve_jobs, site, context.name)
             await nursery.start(doors.follow_site)
-            await doors.provide_buckets()
+            await _provide_buckets(context, node, doors, nursery)
             context.ready()
             await host(
                 context,
@@ -214,6 +216,17 @@ def _site(context: RoleContext, node: Node) -> Site:
     return Site(context.config, context.data, context.world, Accounts(engine, epochs=node.epochs))
 
 
+async def _provide_buckets(
+    context: RoleContext, node: Node, doors: Doors, nursery: trio.Nursery
+) -> None:
+    """Create the configured buckets. A node that starts before the others does that later."""
+    deadline_s = context.config[SupervisorSettings].ready_deadline_s
+    with trio.move_on_after(deadline_s / 6 if node.identity.address else math.inf):
+        await doors.provide_buckets()
+        return
+    nursery.start_soon(doors.provide_buckets)
+
+
 async def _serve_nodes(
     context: RoleContext, node: Node, listener: Listener, native: NativeFront | None
 ) -> None:
@@ -233,12 +246,16 @@ def node_server(
     handlers |= replacement_handlers(running) | recovery_handlers(running)
     handlers |= administration_handlers(running) | ring_handlers(context.world, node)
     tls = native_tls(context.config[NodesSettings], context.world.clock)
-    divert = partial(_divert, context, channels)
+    divert = partial(_divert, context, node, channels)
     return RpcServer(context.world, node.peers.identity, handlers, settings, tls, divert)
 
 
-async def _divert(context: RoleContext, channels: ReadChannels | None, stream: Stream) -> bool:
+async def _divert(
+    context: RoleContext, node: Node, channels: ReadChannels | None, stream: Stream
+) -> bool:
     if await divert_read_channel(channels, stream):
+        return True
+    if await serve_inquiry(context.world, context.config, node, stream):
         return True
     return await serve_enrollment(context.world, context.data, stream)
 

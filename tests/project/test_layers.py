@@ -59,6 +59,7 @@ ROOMS = {
         "salvage",
         "fleet",
         "s3",
+        "formation",
         "swift",
         "access_review",
         "buckets",
