@@ -59,6 +59,12 @@ class Decisions:
         except ObjectMissingError:
             return None  # replaced in the meantime; the next look finds the new one
 
+    async def is_current(self, epoch: int) -> bool:
+        """Return whether no rings after an epoch were decided on."""
+        container = await self._engine.container(SYSTEM_ACCOUNT, RINGS)
+        record = None if container is None else await self._engine.object(container, NAME)
+        return record is None or _epoch_of(record) <= epoch
+
     async def decide(self, file: RingsFile) -> bool:
         """Propose the next rings; return whether these, and no others, were chosen.
 

@@ -27,7 +27,7 @@ from storage.model.features import HEALING, JOIN_CLASSES, KEY_ROTATION
 from storage.node.change import NodeFacts, find_late
 from storage.node.decisions import Decisions
 from storage.node.enrollment import fetch_secrets
-from storage.node.founding import NewNode
+from storage.node.founding import NewNode, are_new
 from storage.node.join_token import LIFETIME_S, LegacyToken, Ticket, issue_ticket
 from storage.node.report import Report, facts_of_all, spaces_of
 from storage.node.roster import change_roster, check_name
@@ -113,6 +113,8 @@ async def take_in(
     if owned and not _is_any_needed(rings, set(owned)):  # after a cancelled join
         raise RingInputError(f"the rings are {_WAIT}: the node's former devices are being removed")
     if node.address in rings.file.nodes and (owned or not node.devices):
+        if are_new(rings.file, owned):  # they get a vote at once, so that must still be true
+            await _check_current(engine, epochs, rings)
         return rings.file.nodes[node.address], sorted(owned), rings.file
     # Loading numpy can take seconds, in which the worker's peers would take it for dead.
     await world.threads.run(import_module, "storage.node.planning")
@@ -154,6 +156,12 @@ async def take_in(
         if (chosen := await Decisions(engine).start_change(rings.file, file)) is None:
             raise RingInputError(f"the rings are {_WAIT}: another change came first")
     return number, devices, chosen
+
+
+async def _check_current(engine: Store, epochs: Epochs, rings: Rings) -> None:
+    with epochs.request():
+        if not await Decisions(engine).is_current(rings.file.epoch):
+            raise RingInputError(f"the rings are {_WAIT}: this node has not got the newest ones")
 
 
 def _is_any_needed(rings: Rings, devices: set[int]) -> bool:

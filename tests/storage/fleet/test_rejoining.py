@@ -15,7 +15,7 @@ from storage.data_folder import StorageFolder
 from storage.device.folder import DeviceFolder
 from storage.node import endpoints, joining
 from storage.node.change import cancel
-from storage.node.decisions import Decisions
+from storage.node.decisions import _EPOCH, FORMAT, Decisions
 from storage.node.founding import NewNode, settle_in
 from storage.node.joining import take_in
 from storage.node.planning import keep_numbers, plan_change
@@ -73,6 +73,7 @@ async def test_a_cancelled_join_can_be_repeated(monkeypatch, is_superseded):
         return await take_in(WORLD, store, Epochs(), rings, CLUSTER_ID, node, None, {})
 
     monkeypatch.setattr(Decisions, "decide", AsyncMock(return_value=True))
+    monkeypatch.setattr(Decisions, "is_current", AsyncMock(return_value=True))
     *_, file = await join(first_rings(3))
     if is_superseded:
         rings = open_rings(file, "test")
@@ -101,3 +102,17 @@ def test_an_address_that_the_node_cannot_use_is_refused(monkeypatch, text, seed,
     endpoints.check_own("127.0.0.2:6201", "127.0.0.1:6201")
     with pytest.raises(OperatorError, match=message):
         endpoints.check_own(text, seed)
+
+
+async def test_a_node_with_outdated_rings_does_not_call_an_erased_device_new():
+    async def join(decided):
+        record = SimpleNamespace(content_type=FORMAT, system={_EPOCH: str(decided)})
+        store = SimpleNamespace(container=AsyncMock(), object=AsyncMock(return_value=record))
+        node = NewNode(address=address(3), listen="a:80")
+        return await take_in(WORLD, store, Epochs(), rings, CLUSTER_ID, node, None, {})
+
+    file = begin(first_rings(3), lambda builder: add(builder, 3)).file
+    rings = open_rings(replace(file, nodes={address(3): 3}), "test")
+    assert await join(file.epoch) == (3, [3], rings.file)
+    with pytest.raises(RingInputError, match="changing"):
+        await join(file.epoch + 1)
