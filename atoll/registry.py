@@ -81,6 +81,9 @@ LAYOUT_CONFLICTS = "storage.processes.planning:layout_conflicts"
 NODE_DEFAULTS = "storage.placement.node_file:default_settings"
 """Returns the settings that a cluster's node has unless they are set: ``def f(disk, data)``."""
 
+CHECK_FORMATION = "storage.formation.start:check_settings"
+"""Refuses settings that do not go with a list of nodes: ``def f(config)``."""
+
 FORM_CLUSTER = "storage.formation.start:form"
 """Makes a data folder a member of a described cluster: ``def f(config, data, world)``."""
 

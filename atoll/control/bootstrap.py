@@ -17,7 +17,7 @@ from atoll.control.addresses import (
     uses_own_node,
 )
 from atoll.control.agents import write_credentials
-from atoll.control.location import Node, bus_address, has_home, read_node
+from atoll.control.location import Node, bus_address, has_home, listening_address, read_node
 from atoll.errors import ConfigError
 from atoll.registry import SERVICES
 from atoll.roles import Bootstrap, RoleInstance
@@ -39,6 +39,8 @@ def plan(
     _claim(users, "server.listen", [at for at in store_addresses(config) if not at.endswith(":0")])
     names, role = enabled_services(config, services), "control"
     bus = (bus_address(config, node),) if node and names else for_agents(config)
+    if node and bus and bus[0].rpartition(":")[0] == node.address.rpartition(":")[0]:
+        bus = (listening_address(config, bus[0]),)
     if not names:
         if not (node and has_home(config)):
             return Bootstrap()

@@ -15,12 +15,13 @@ import os
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from dataclasses import asdict, dataclass
+from functools import cache
 from pathlib import Path
 from typing import Protocol, TypeVar
 from urllib.parse import urlsplit
 
 from atoll.bus.settings import BusSettings
-from atoll.config import Config
+from atoll.config import Config, ServerSettings
 from atoll.config.database import DatabaseSettings
 from atoll.control.addresses import STORE, own_origin
 from atoll.control.settings import ControlSettings
@@ -28,7 +29,7 @@ from atoll.errors import RefusedError
 from atoll.object_store import Account
 from atoll.registry import CONFIG_SECTIONS, HOME_SETTINGS, NODE, load
 from atoll.world import Disk, read_file
-from atoll.world.own_address import is_loopback
+from atoll.world.own_address import WILDCARDS, is_loopback, resolve
 
 FILE_NAME, HOST_FILE_NAME, MEMBER_FILE_NAME = "control.json", "host.json", "member.json"
 NODE_FILE_NAME = "node.json"
@@ -146,6 +147,25 @@ def bus_address(config: Config, node: Node) -> str:
     host, _, port = node.address.rpartition(":")
     is_alone = int(port) == NODE_PORT and not is_loopback(host)
     return config[BusSettings].listen or f"{host}:{BUS_PORT if is_alone else 0}"
+
+
+def listening_address(config: Config, address: str) -> str:
+    """Return what a node binds in order to be reached at one of its addresses. May ask DNS.
+
+    A listed node that serves clients on all interfaces does so for nodes too, because the IP
+    address behind its name may change.
+    """
+    host, _, port = address.rpartition(":")
+    is_everywhere = config[ServerSettings].listen.rpartition(":")[0] in WILDCARDS
+    if is_everywhere and config.explicit().get("formation.nodes"):
+        return f"{_wildcard_for(host)}:{port}"
+    return address
+
+
+@cache  # an outage of DNS must not change it when the supervisor plans again
+def _wildcard_for(host: str) -> str:
+    ipv4, ipv6 = WILDCARDS
+    return ipv6 if {":" in ip for ip in resolve(host.strip("[]"))} == {True} else ipv4
 
 
 def write_member(disk: Disk, data: Path, member: Member) -> None:

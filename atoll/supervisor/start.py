@@ -88,7 +88,7 @@ async def supervise(
         # No process of ours can hold the port yet, so check that it is free before creating
         # anything.
         ListeningAddress(settings.listen, settings.backlog, "--listen ").close()
-    lock = _take_lock(folder, world)
+    lock = take_lock(folder, world)
     with ExitStack() as stack:
         stack.callback(lock.release)
         use_files(config[LogSettings], folder)
@@ -180,7 +180,8 @@ def _resolve_control(
     return config.replace("this machine", {"control.listen": address.address})
 
 
-def _take_lock(folder: DataFolder, world: World) -> Lock:
+def take_lock(folder: DataFolder, world: World) -> Lock:
+    """Take the lock of a data folder, which is created if needed; raises AlreadyRunningError."""
     for path in (folder.run, folder.role_locks):
         world.disk.make_folder(path)
     try:

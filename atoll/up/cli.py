@@ -93,6 +93,7 @@ def up(
     from atoll.supervisor.lock import holder
     from atoll.up.environment import WEBHOOKS, settings_in
     from atoll.up.flags import parse_assignment
+    from atoll.up.request import check_start
     from atoll.up.restart import VARIABLE, Restart
     from atoll.up.start import start
     from atoll.world import real_world
@@ -107,6 +108,7 @@ def up(
     read = partial(_read_request, folder, config_file, variables, by_flag, registry, saves=saves)
     request = read()
     if request.config.explicit().get("formation.nodes") and holder(folder.lock) is None:
+        check_start(request, world)
         load(FORM_CLUSTER)(request.config, folder.root, world)
         request = read()  # with the cluster's settings
     restart = Restart(request, read, environment, world)

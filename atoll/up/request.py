@@ -13,7 +13,7 @@ from pathlib import Path
 from atoll.config import Config, ServerSettings, load_config
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError
-from atoll.registry import LAYOUT_CONFLICTS, load, load_registry
+from atoll.registry import CHECK_FORMATION, LAYOUT_CONFLICTS, load, load_registry
 from atoll.up.flags import LAYOUT, Settings, as_flags, differences, edited_file
 from atoll.up.last_start import read_last_start
 from atoll.up.shell import Shell
@@ -62,6 +62,8 @@ def check_start(request: StartRequest, world: World) -> list[str]:
     """
     config, notes = request.config, [*request.problems]
     _check_file_owner(config)
+    if config.explicit().get("formation.nodes"):
+        load(CHECK_FORMATION)(config)
     if "server.name" in request.flags:  # not for the file: an outage of DNS must not stop a boot
         _check_name(config[ServerSettings])
     if config[ServerSettings].tls_certificate is not None:

@@ -30,6 +30,7 @@ class Status:
         listen: the address of its S3 API.
         devices: the class, file system and size in bytes of each device that it would get.
         token: a member's join token; empty while the cluster's keys are being rotated.
+        members, epoch: those of a member's rings.
     """
 
     address: str
@@ -41,6 +42,8 @@ class Status:
     devices: tuple[tuple[str, str, int], ...] = ()
     token: str = field(default="", repr=False)
     founders: Mapping[str, str] = field(default_factory=dict)
+    members: tuple[str, ...] = ()
+    epoch: int = 0
 
 
 Answers = Mapping[str, Status | str]
@@ -103,6 +106,21 @@ def find_conflict(nodes: Sequence[Status]) -> str:
     )
 
 
+def find_exclusion(own: Status, others: Sequence[Status], former_address: str) -> str:
+    """Return why a node that has rings must not start, or ""."""
+    for node in (own, *others):
+        has_this_node = not {own.address, former_address}.isdisjoint(node.members)
+        if node.cluster_id != own.cluster_id:
+            if has_this_node and node.address not in own.members:
+                return (
+                    f"this node belongs to the cluster of {node.address}, but its disks hold "
+                    "another store; give it its own disks, or new ones"
+                )
+        elif node.members and node.epoch >= own.epoch and not has_this_node:
+            return "this node was removed from the cluster; to join again, it needs empty disks"
+    return ""
+
+
 def find_problems(nodes: Sequence[str], answers: Answers) -> list[str]:
     """Return a message for each node that gave no status, or that has another list."""
     problems = []
@@ -124,12 +142,15 @@ def _are_nested(first: Sequence[str], second: Sequence[str]) -> bool:
 def _explain_used(used: Sequence[Status]) -> str:
     names, states = ", ".join(one.address for one in used), {one.state for one in used}
     if State.STANDALONE in states:
-        return f"{names} have data of one store, but a data folder is a copy from before it grew"
+        return f"one of {names} has a copy of another one's standalone store; give it new disks"
     if State.MEMBER in states:
-        return "the cluster's keys are being replaced; let atoll cluster rotate-keys end"
+        return (
+            "the cluster's keys are being replaced; if atoll cluster rotate-keys has failed, "
+            "repeat it with --without and this node's name"
+        )
     return (
-        f"the cluster exists, according to {names}, but no node has its keys; mount a node's data "
-        "folder, or run atoll cluster restore-keys"
+        f"the cluster exists, according to {names}, but no node has its keys and rings; mount a "
+        "node's data folder, or run atoll cluster restore-keys"
     )
 
 

@@ -88,15 +88,18 @@ class Disks:
     def place(self, number: int) -> bool:
         """Give a missing device a folder on an empty disk; return whether it can be formatted."""
         path = self._folder.device(number)
-        if not is_blank(self._disk, path):
+        target = path.readlink() if path.is_symlink() else path
+        if not self._listed or (target.parent in self._listed and target.is_dir()):
+            return is_blank(self._disk, path)
+        if not self._empty or target.is_dir():
             return False
-        if self._listed and not path.is_dir():
-            if not self._empty:
-                return False
-            home = self._empty.pop(0) / path.name
-            self._disk.unlink(path)  # a link to the lost disk
-            self._disk.make_folder(home)
-            self._link(home)
+        home = self._empty.pop(0) / path.name
+        created = [folder for folder in home.parents if not folder.exists()]
+        self._disk.unlink(path)  # a link to the lost disk
+        self._disk.make_folder(home)
+        for folder in created:  # processes that drop root's privileges get only the device
+            folder.chmod(0o711)
+        self._link(home)
         return True
 
     def _link(self, home: Path) -> None:

@@ -15,9 +15,9 @@ from typing import Final
 
 import trio
 
-from atoll.cluster import Cluster, create_cluster, require_cluster
+from atoll.cluster import Cluster, create_cluster, read_cluster, require_cluster
 from atoll.config import Config, DeviceSettings, PlacementSettings, ServerSettings
-from atoll.control.location import Member, write_member
+from atoll.control.location import Member, listening_address, write_member
 from atoll.crypto.node_tls import NodesSettings
 from atoll.errors import OperatorError, RefusedError
 from atoll.feature_record import activate_all, extend_record, refuse_newer_record
@@ -35,13 +35,14 @@ from storage.formation.decision import (
     decide,
     default_policies,
     find_conflict,
+    find_exclusion,
     find_problems,
 )
 from storage.formation.disks import Disks
 from storage.formation.inquiry import DEADLINE_S, SILENT, answer, ask_all
 from storage.formation.member import secret_in
 from storage.formation.record import FormationRecord, read_formation, write_formation
-from storage.formation.settings import FormationSettings, listening_address, parse_nodes, short_name
+from storage.formation.settings import FormationSettings, parse_nodes, short_name
 from storage.model.policies import first_policies
 from storage.node.founding import (
     NewNode,
@@ -117,12 +118,20 @@ class Formation:
         self._format_devices()
 
     async def _compare(self) -> None:
-        """Report the nodes that have another description. A member starts in any case."""
-        cluster_id = require_cluster(self._world.disk, self._folder.root).cluster_id
+        """Warn of nodes that have another description; raise if this one is no member any more."""
+        disk, data = self._world.disk, self._folder.root
+        rings = read_rings(disk, self._folder.rings)
+        own = replace(
+            self._status,
+            cluster_id=require_cluster(disk, data).cluster_id,
+            members=tuple(rings.members),
+            epoch=rings.file.epoch,
+        )
         answers = await ask_all(self._world, self._secret, self._others, MEMBER_DEADLINE_S)
         others = [one for one in answers.values() if isinstance(one, Status)]
-        conflict = find_conflict([replace(self._status, cluster_id=cluster_id), *others])
-        for problem in (conflict, *find_problems(self._nodes, answers)):
+        if reason := find_exclusion(own, others, read_node(disk, data).former_address):
+            raise RefusedError(reason)
+        for problem in (find_conflict([own, *others]), *find_problems(self._nodes, answers)):
             if problem and SILENT not in problem:
                 self._tell(f"warning: {problem}")
 
@@ -130,6 +139,9 @@ class Formation:
         """Return the status of a node that is not a member."""
         world, folder, settings = self._world, self._folder, self._config[DeviceSettings]
         state, clusters = State.EMPTY, {one.cluster_id for one in self._disks.read_devices()}
+        nonce = read_formation(world.disk, folder.root).nonce
+        if not nonce and (keys := read_cluster(world.disk, folder.root)):
+            clusters.add(keys.cluster_id)  # they are not from an interrupted attempt
         if is_standalone(world.disk, folder):
             state = State.STANDALONE
             clusters.add(require_cluster(world.disk, folder.root).cluster_id)
@@ -144,8 +156,8 @@ class Formation:
             check_file_system(world.disk, parent)
         classes = choose_classes(settings.classes, parents)
         spaces = [measure_new_folder(world, parent) for parent in parents]
-        nonce = read_formation(world.disk, folder.root).nonce or world.random.randbytes(16).hex()
-        if state is not State.STANDALONE:
+        nonce = nonce or world.random.randbytes(16).hex()
+        if state is State.EMPTY:
             write_formation(world.disk, folder.root, FormationRecord(nonce))
         return replace(
             self._status,
@@ -267,7 +279,7 @@ class Formation:
         for number in sorted(numbers):
             try:
                 self._format(cluster, number, is_new=is_new)
-            except (RefusedError, DiskError) as error:
+            except (RefusedError, DiskError, OSError) as error:
                 if record.nonce:
                     raise
                 self._tell(f"warning: cannot replace device {number}: {error}")

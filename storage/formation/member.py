@@ -18,7 +18,6 @@ from storage.node.node import Node
 from storage.placement.node_file import rpc_address
 from storage.s3.provision_settings import ProvisionSettings
 
-TOKEN_LIFETIME_S = 600
 log = get_logger()
 
 
@@ -48,6 +47,8 @@ def _status(world: World, config: Config, node: Node) -> Status:
         nodes=parse_nodes(config[FormationSettings].nodes),
         state=State.MEMBER,
         cluster_id=node.cluster.cluster_id,
-        token="" if is_rotating else create_token(world, data, TOKEN_LIFETIME_S),
+        token="" if is_rotating else create_token(world, data),
         founders={at: nonce for at, nonce in founders.items() if at not in has_run},
+        members=tuple(sorted(node.follower.rings.members)),
+        epoch=node.follower.rings.file.epoch,
     )

@@ -30,14 +30,18 @@ def formation_notes(disk: Disk, settings: FormationSettings, rings: Rings) -> It
     )
     nodes, disks = _tolerance(rings, owners), _tolerance(rings, {one: one for one in owners})
     promise = "It keeps all data and serves all requests after the loss of any"
-    if nodes:
-        yield f"{promise} {_count(nodes, 'node', 'nodes')} or {_count(disks, 'disk', 'disks')}."
+    if nodes:  # a node stops with the disk that has its data folder
+        yield f"{promise} {_count(nodes, 'node or disk', 'nodes or disks')}."
     elif disks:
-        yield f"{promise} {_count(disks, 'disk', 'disks')}, but not of a node."
+        yield f"{promise} {_count(disks, 'disk', 'disks')}, except for one with a data folder."
     else:
         yield "Requests fail after the loss of a single node or disk."
-    if rings.file.is_busy or not listed.issubset(rings.members):
-        yield "Nodes are joining or data is moving, which may change that; see atoll durability."
+    if len(rings.members) == 1:
+        yield "Only the data folder has the keys to the data; run: atoll cluster backup-keys FILE"
+    if rings.file.is_busy:
+        yield "A ring change is running, which may change that; see atoll durability."
+    if absent := sorted(listed.difference(rings.members)):
+        yield f"These nodes are listed, but have not joined: {', '.join(absent)}"
     for address in sorted(set(rings.members) - listed):
         yield f"{address} is not listed, but stays a member until: atoll node remove {address}"
     for parent in settings.disks:

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final
 
-from atoll.config import Config, ServerSettings, setting
+from atoll.config import setting
 from atoll.world.own_address import WILDCARDS
 from storage.node.endpoints import NODE_PORT, host_of
 
@@ -55,17 +55,6 @@ def short_name(address: str, nodes: Iterable[str]) -> str:
     if is_unique and label[0].isalpha():
         return label
     return re.sub(r"[][:]+", "-", address.removesuffix(f":{NODE_PORT}")).strip("-")
-
-
-def listening_address(config: Config, address: str) -> str:
-    """Return where a node listens for the others.
-
-    A listed node that serves clients on all addresses does so for nodes too, because the address
-    behind its name may change.
-    """
-    host = host_of(config[ServerSettings].listen)
-    is_everywhere = config[FormationSettings].nodes and host in WILDCARDS and address[0] != "["
-    return f"{host}:{address.rpartition(':')[2]}" if is_everywhere else address
 
 
 def _check_entries(entries: Iterable[str]) -> None:

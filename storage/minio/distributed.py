@@ -15,7 +15,7 @@ from atoll.data_folder import refuse_minio_data
 from atoll.errors import OperatorError
 from storage.data_folder import StorageFolder
 from storage.formation.settings import expand, parse_nodes
-from storage.minio.volumes import SUBFOLDER, warn_unless_persistent
+from storage.minio.volumes import SUBFOLDER, refuse_unlisted_store, warn_unless_persistent
 
 
 def describe(urls: Sequence[str], listen: str, *, has_tls: bool) -> tuple[Path, dict[str, object]]:
@@ -36,6 +36,7 @@ def describe(urls: Sequence[str], listen: str, *, has_tls: bool) -> tuple[Path, 
         own = volumes[find_own(sorted(volumes), listen)]
     for volume in own:
         refuse_minio_data(volume)
+    refuse_unlisted_store(own, os.environ)
     for one, other in combinations(own, 2):
         with suppress(OSError):  # a disk that is missing or has failed
             if one.samefile(other):

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from atoll.cluster import FILE_NAME as CLUSTER_FILE
 from atoll.data_folder import refuse_minio_data
+from atoll.errors import OperatorError
 from storage.minio.environment import FOLDER_VARIABLES, variable, warn
 
 SUBFOLDER: Final = ".atoll"
@@ -63,6 +64,16 @@ def choose_folder(requested: Path, environment: Mapping[str, str]) -> Path:
         reason = f"it is {where}, and {requested} outlives the container"
     warn(f"the volume at {volume} is not used, because {reason}")
     return requested
+
+
+def refuse_unlisted_store(listed: Sequence[Path], environment: Mapping[str, str]) -> None:
+    """Raise OperatorError if a new cluster would hide the store that the default command serves."""
+    for folder in filter(None, (IMAGE_FOLDER, _find_volume(environment))):
+        if folder not in listed and _has_store(folder) and not any(map(_has_store, listed)):
+            raise OperatorError(
+                f"{folder} holds a store, but is not in the list; mount its volume at {listed[0]} "
+                "instead to let it grow into the cluster, or unmount it"
+            )
 
 
 def has_bitnami_volume() -> bool:

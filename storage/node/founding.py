@@ -135,7 +135,9 @@ def create_rings(
         make_ring(world, folder.rings, ring, places, width, by_ring.get(ring))
     file = read_rings(world.disk, folder.rings).file
     nodes = {at: number for number, at in enumerate(dict.fromkeys(one.rpc for one in places))}
-    write_rings(world.disk, folder.rings, replace(file, cluster_id=cluster.cluster_id, nodes=nodes))
+    epoch = 1 if len(nodes) > 1 else 0  # `NodeCount` takes epoch 0 for a single machine
+    file = replace(file, cluster_id=cluster.cluster_id, nodes=nodes, epoch=epoch)
+    write_rings(world.disk, folder.rings, file)
 
 
 def are_new(rings: RingsFile, devices: Sequence[int]) -> bool:

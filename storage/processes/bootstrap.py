@@ -17,6 +17,7 @@ from atoll.config import (
     SupervisorSettings,
 )
 from atoll.control.addresses import origin_of, own_authority
+from atoll.control.location import listening_address
 from atoll.errors import RefusedError
 from atoll.feature_record import activate_all, refuse_newer_record
 from atoll.log import get_logger
@@ -29,7 +30,7 @@ from storage.data_folder import StorageFolder
 from storage.device.folder import DEVICE_ENTRIES, DeviceFolder
 from storage.device.index_home import choose_parent
 from storage.device.mounts import locate_devices
-from storage.formation.settings import FormationSettings, listening_address
+from storage.formation.settings import FormationSettings
 from storage.placement.device_classes import choose_classes
 from storage.placement.first_rings import (
     FIRST_RING,
@@ -55,7 +56,8 @@ def prepare(config: Config, data: Path, world: World) -> Bootstrap:
 
     The cluster's file is written first and the rings last, so the next start completes whatever a
     crash interrupted. Once the rings exist, nothing is created any more. So a disk that is not
-    mounted is reported as missing, and not replaced by an empty device.
+    mounted is reported as missing, and not replaced by an empty device, unless `formation.disks`
+    lists it.
 
     Raises:
         RefusedError: the existing files contradict the configuration.

@@ -34,7 +34,7 @@ log = get_logger(part="s3")
 
 
 async def provide_buckets(services: Services, owner: Identity, buckets: Sequence[str]) -> None:
-    """Create the missing buckets. The supervisor's startup timeout limits the wait for a quorum.
+    """Create the missing buckets. It waits for a quorum until it is cancelled.
 
     On cancel: it can be repeated.
 

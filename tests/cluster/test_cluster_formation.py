@@ -26,7 +26,7 @@ def test_four_nodes_start_in_any_order_and_are_killed_emptied_and_moved(tmp_path
         wait_until_whole(nodes)
         for node in nodes:
             assert "4 nodes and 8 disks, and stores new buckets with erasure" in node.output
-            assert "after the loss of any 1 node or 1 disk" in node.output
+            assert "after the loss of any 1 node or disk" in node.output
         wait_for_consoles(nodes)
         checker = S3Checker(nodes)
         losses = [("data1", "data2"), ("data1",), ("data2",), ("data1", "data2")]
@@ -40,7 +40,7 @@ def test_four_nodes_start_in_any_order_and_are_killed_emptied_and_moved(tmp_path
                     node.start()
                     wait_until_whole(nodes)
                     assert len(node.devices()) == 2
-        wait_for_consoles(nodes)
+                    wait_for_consoles(nodes)
 
         # After a power cut, the nodes have each other's addresses, and the first one is empty.
         for node in nodes:
@@ -77,7 +77,11 @@ def test_a_longer_list_grows_a_store_and_a_shorter_one_removes_nothing(tmp_path)
             fourth.kill()
             fourth.start(disks="data1")
             wait_until_whole(nodes)
-            wait_for(lambda: "rings" not in first.atoll("health").stdout, PATIENCE_S)
+            wait_for(lambda: first.atoll("health").returncode == 0, PATIENCE_S)
+            for number, node in enumerate(nodes):  # while they run
+                node.set_address(30 + number)
+        wait_until_whole(nodes)
+        wait_for_consoles(nodes)
         for node in nodes:
             node.kill()
 

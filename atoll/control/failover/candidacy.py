@@ -20,13 +20,14 @@ from atoll.failures import Failure
 from atoll.object_store import ObjectStore
 from atoll.roles import RoleContext
 from atoll.saga.model import SCHEMA
-from atoll.sql import DatabaseError, Schema
+from atoll.sql import DatabaseError, DatabaseSettings, Schema
 from atoll.sql.opening import FOLDER
 from atoll.world import DiskError
 
 FOLLOW_S: Final = 1.0
 FAILURE_PAUSE_S: Final = 10.0
 """A node that could not open the services lets the others try for this long."""
+_NO_LOG: Final = "the store has no commit log"
 
 
 class Candidacy:
@@ -91,7 +92,7 @@ class Candidacy:
         is_pausing = not is_chosen and trio.current_time() - self._failed_s < FAILURE_PAUSE_S
         if is_pausing or not watch.is_free_for(self._node.node_id):
             return False
-        if watch.lease and watch.lease.tables_on:
+        if watch.lease and watch.lease.tables_on and not self._has_lost_tables(watch.lease):
             return not self.obstacle(watch.lease)
         if self._template.is_shared:
             return True
@@ -105,12 +106,17 @@ class Candidacy:
         while True:
             try:
                 is_ready = await self.log.follow()
-                self._log_problem = "" if is_ready else "the store has no commit log"
+                self._log_problem = "" if is_ready else _NO_LOG
             except (DatabaseError, DiskError, OperatorError) as error:  # it must keep forwarding
                 self._log_problem = f"it cannot follow the commit log: {error}"
             except Failure:
                 pass  # the store is away, and the lease with it
             await trio.sleep(FOLLOW_S)
+
+    def _has_lost_tables(self, lease: Lease) -> bool:
+        """Return whether this node held the lease, and was emptied before it started the log."""
+        wants_log = self._context.config[DatabaseSettings].copy_interval_s > 0
+        return wants_log and lease.name == self._template.name and self.obstacle(lease) == _NO_LOG
 
     async def _may_be_first(self) -> bool:
         """Return whether this node has the cluster's newest tables, or the cluster has none."""

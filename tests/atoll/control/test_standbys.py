@@ -2,13 +2,16 @@
 
 from dataclasses import replace
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
 from click.testing import CliRunner
 
+from atoll.cluster import create_cluster, write_cluster
 from atoll.config import Config
 from atoll.control.agents import runs_agent
+from atoll.control.backups.repository import Repository
 from atoll.control.bootstrap import plan
 from atoll.control.cli import renew
 from atoll.control.failover.candidacy import Candidacy
@@ -134,3 +137,24 @@ def test_renew_does_not_let_a_standbys_old_tables_outrank_the_log(tmp_path):
     with pytest.raises(OperatorError, match="atoll control restore"):
         CliRunner().invoke(renew, ["--data", str(tmp_path)], catch_exceptions=False)
     assert read_mark(WORLD.disk, tmp_path / "sql")
+
+
+@pytest.mark.parametrize(
+    ("holder", "copies", "may_claim"),
+    [("two", [], True), ("two", ["1"], False), ("one", [], False)],
+)
+async def test_a_node_that_was_emptied_before_its_first_commit_starts_again(
+    tmp_path, monkeypatch, autojump_clock, holder, copies, may_claim
+):
+    write_cluster(WORLD.disk, tmp_path, create_cluster(WORLD))
+    monkeypatch.setattr(Repository, "names", AsyncMock(return_value=copies))
+    context = RoleContext(config=Config(), data=tmp_path, world=WORLD, name="control")
+    own = Lease(holder=NODE.node_id, name="two")
+    candidacy = Candidacy(context, SimpleNamespace(service=str), NODE, own, [])
+    no_log = AsyncMock(return_value=False)
+    candidacy.log = SimpleNamespace(follow=no_log, is_ready=no_log)
+    with trio.move_on_after(0.01):
+        await candidacy.follow()
+    lease = Lease(holder="lost", name=holder, tables_on="lost")
+    watch = SimpleNamespace(lease=lease, has_expired=True, is_free_for=lambda _: True)
+    assert await candidacy.may_claim(watch) == may_claim

@@ -4,7 +4,16 @@ from dataclasses import replace
 
 import pytest
 
-from storage.formation.decision import Create, Join, State, Status, Wait, decide, default_policies
+from storage.formation.decision import (
+    Create,
+    Join,
+    State,
+    Status,
+    Wait,
+    decide,
+    default_policies,
+    find_exclusion,
+)
 
 A, B, C = (Status(address=at, nodes=("a", "b", "c"), state=State.EMPTY, nonce=at) for at in "abc")
 
@@ -50,7 +59,7 @@ def test_one_member_is_enough_to_join(nodes):
         ((A, member(B), member(C, "2")), "different stores (1 on b; 2 on c)"),
         ((standalone(A), B, standalone(C, "2")), "different stores"),
         ((standalone(A), B, member(C, "2")), "different stores"),
-        ((standalone(A), B, member(C)), "a copy from before it grew"),
+        ((standalone(A), B, member(C)), "a copy of another one's standalone store"),
         ((A, B, replace(C, state=State.JOINING, cluster_id="1")), "restore-keys"),
     ],
 )
@@ -71,3 +80,13 @@ def test_a_node_says_why_it_waits(nodes, reason):
 )
 def test_the_default_policy_needs_no_second_fragment_on_a_node(devices, shape):
     assert shape in default_policies(devices)[-1]
+
+
+def test_a_removed_node_or_a_second_cluster_does_not_start():
+    own = member(A, members=("a", "b"), epoch=5)
+    assert "was removed" in find_exclusion(own, [member(B, members=("b",), epoch=9)], "")
+    assert not find_exclusion(own, [member(B, members=("b",), epoch=4), C], "")
+    assert not find_exclusion(own, [member(B, members=("b", "old"), epoch=9)], "old")
+    second = member(B, "2", members=("b",))
+    assert "hold another store" in find_exclusion(second, [own], "")
+    assert not find_exclusion(own, [second], "")

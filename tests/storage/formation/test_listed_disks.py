@@ -3,6 +3,7 @@
 import shutil
 
 import pytest
+import trio
 
 from atoll.config import load_config
 from atoll.errors import OperatorError
@@ -40,7 +41,9 @@ async def test_devices_follow_their_disks_and_only_an_empty_disk_is_formatted(tm
     node = Node(tmp_path)
     first = await node.start()
     assert all(one.is_filled for one in first)
-    assert "loss of any 1 disk, but not of a node" in node.notes
+    assert "loss of any 1 disk, except for one with a data folder" in node.notes
+    assert "backup-keys" in node.notes
+    assert (tmp_path / "a").stat().st_mode & 0o777 == 0o711
 
     for old, new in ("ax", "ba", "xb"):
         (tmp_path / old).rename(tmp_path / new)
@@ -60,3 +63,19 @@ async def test_devices_follow_their_disks_and_only_an_empty_disk_is_formatted(tm
     shutil.rmtree(node.folder.root)
     with pytest.raises(OperatorError, match=r"a/d1: this device has lost its device\.json"):
         await node.start()
+
+
+async def test_keys_are_not_replaced_while_the_rings_and_disks_are_missing(tmp_path, capsys):
+    node = Node(tmp_path)
+    await node.start()
+    keys = (tmp_path / "data/cluster.json").read_bytes()
+    for name in (*"abc", "data/rings"):
+        shutil.rmtree(tmp_path / name)
+    for _ in range(2):
+        with trio.fail_after(60):
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(node.start)
+                while "restore-keys" not in capsys.readouterr().out:
+                    await trio.sleep(0.05)
+                nursery.cancel_scope.cancel()
+    assert (tmp_path / "data/cluster.json").read_bytes() == keys

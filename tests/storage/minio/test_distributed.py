@@ -59,3 +59,9 @@ def test_the_compose_example_lists_its_services(start):
         flags, _ = start(*shlex.split(service["command"])[1:])
         assert json.loads(flags["formation.nodes"]) == [f"{one}:6201" for one in services]
         assert (service["hostname"], service["volumes"]) == (name, [f"{name}:/data"])
+
+
+def test_a_new_cluster_does_not_hide_a_single_store(container):  # noqa: F811
+    create(container.data / ".atoll/cluster.json")
+    assert "is not in the list" in container.start(f"http://n{{1...4}}{container.data}1")[1]
+    assert container.start(f"http://n{{1...4}}{container.data}")[0]
