@@ -85,7 +85,7 @@ def decide(own: Status, answers: Answers, previous: Answers) -> Create | Join | 
     nodes = sorted([own, *others], key=lambda one: (one.state is State.EMPTY, one.address))
     used = [one for one in nodes if one.state is not State.EMPTY]
     if used and [one.state for one in used] != [State.STANDALONE]:
-        return Wait([_explain_used(used)])
+        return Wait([_explain_used(used)] if answers == previous else ())  # unless it is brief
     if nodes[0] is not own:
         return Wait([f"{nodes[0].address} has yet to create the cluster"])
     return Create(nodes) if answers == previous else Wait()
