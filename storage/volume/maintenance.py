@@ -258,7 +258,7 @@ class Upkeep:
 
         def finish(now: Register) -> Register:
             kept = (one for one in now.snapshots if one.name[0] != PASSING or one.made_s > stale_s)
-            return replace(now, snapshots=tuple(kept), claimed_bytes=0)
+            return replace(now.without_claim(), snapshots=tuple(kept))
 
         if register.phase == Phase.READY:
             if finish(register) != register:

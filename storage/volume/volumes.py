@@ -17,11 +17,11 @@ from atoll.world import World, wall_s
 from native.volume import BLOCK_BYTES, BLOCKS_MAX, PAGE_WORDS
 from storage.model.features import VOLUME_ENCRYPTION, VOLUME_FAILOVER
 from storage.volume.catalog.catalog import Catalog
+from storage.volume.catalog.quota import Quotas, provisioned_bytes
 from storage.volume.catalog.register import (
     PASSING,
     Attachment,
     Base,
-    Change,
     Encryption,
     Family,
     Phase,
@@ -101,6 +101,7 @@ class Volumes:
         self.accounting = self.owner.gauge.accounting
         self.deleted: set[Ref] = set()
         self.features: FeatureGate = FixedFeatures()
+        self._quotas = Quotas(self.catalog, world.random)
         self._routes: WeakValueDictionary[Ref, Route] = WeakValueDictionary()
         OwnerService(cluster, self.owner, world.random)
 
@@ -225,7 +226,7 @@ class Volumes:
             else:
                 await self.remove(old.ref)  # its maker died, or fails now
         try:
-            await self._check_quota(new.key, new.size_bytes)
+            await self._quotas.check(new.key, new.size_bytes)
             await self.catalog.join(new, first)
             if secure:
                 await secure()
@@ -251,25 +252,8 @@ class Volumes:
                 raise VolumeError(f"{now.name} has {now.size_bytes} bytes; volumes never shrink")
             return now
 
-        return await self._notify(await self._size(await self.catalog.named(key), size_bytes, grow))
-
-    async def _size(self, register: Register, size_bytes: int, change: Change) -> Register:
-        """Make a change together with one of the size, which is claimed from the quota first."""
-
-        def commit(now: Register) -> Register:
-            if size_bytes > max(now.size_bytes, now.claimed_bytes):
-                raise VolumeError(f"somebody else changes the size of {now.name}; try again")
-            return replace(change(now), size_bytes=size_bytes, claimed_bytes=0)
-
-        if size_bytes <= register.size_bytes:
-            return await self.catalog.change(register.ref, commit)
-        await self.catalog.change(register.ref, partial(replace, claimed_bytes=size_bytes))
-        try:
-            await self._check_quota(register.key, size_bytes)
-            return await self.catalog.change(register.ref, commit)
-        except VolumeError:
-            await self.catalog.change(register.ref, partial(replace, claimed_bytes=0))
-            raise
+        ref = (await self.catalog.named(key)).ref
+        return await self._notify(await self._quotas.resize(ref, size_bytes, grow))
 
     async def limit(self, key: str, limits: Limits) -> Register:
         """Replace the limits of a volume."""
@@ -407,8 +391,8 @@ class Volumes:
             await self._check_kept(source.ref, state.root or 0)
             if any(one.root is None for one in register.snapshots):  # the log has them, and goes
                 await self.route(register.ref).call("roots")
-            return await self._size(
-                register, state.size_bytes, lambda now: now.reset(now.snapshot(id_).root or 0)
+            return await self._quotas.resize(
+                register.ref, state.size_bytes, lambda now: now.reset(now.snapshot(id_).root or 0)
             )
 
     async def stamps(self, key: str, chunk_bytes: int, numbers: range) -> dict[int, str]:
@@ -532,7 +516,7 @@ class Volumes:
         return Room(
             free_bytes - reserved_bytes,
             await self.cluster.segments.size_bytes(),
-            _provisioned_bytes(registers),
+            provisioned_bytes(registers),
             (await self.catalog.pools.get(pool) or Pool()).quota_bytes,
             sum(map(self.open_bytes, registers)),
             reserved_bytes,
@@ -551,25 +535,6 @@ class Volumes:
         await self.catalog.pools.change(
             pool, lambda now: replace(now or Pool(), quota_bytes=size_bytes)
         )
-
-    async def _check_quota(self, key: str, claimed_bytes: int) -> None:
-        """Refuse a claim that is written already. Of two at once, one sees the other."""
-        pool = key.partition("/")[0]
-        quota_bytes = (await self.catalog.pools.get(pool) or Pool()).quota_bytes
-        if not quota_bytes:
-            return
-        # Not its stored claim, which a concurrent resize may have replaced or withdrawn.
-        others = [other for other in await self.catalog.of_pool(pool) if other.key != key]
-        size_bytes = _provisioned_bytes(others) + claimed_bytes
-        if size_bytes > quota_bytes:
-            raise NoRoomError(
-                f"the volumes would have {size_bytes} bytes, and their quota is {quota_bytes}"
-            )
-
-
-def _provisioned_bytes(registers: Collection[Register]) -> int:
-    counted = (one for one in registers if one.phase != Phase.DELETED)
-    return sum(max(one.size_bytes, one.claimed_bytes) for one in counted)
 
 
 def _deleted(now: Register) -> Register:

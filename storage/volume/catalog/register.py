@@ -161,6 +161,7 @@ class Register:
         made_s: when, in seconds since 1970.
         revision: grows with each change.
         claimed_bytes: a size that it is about to get; it counts for the quota already.
+        claim_id: distinguishes that claim from all others. Releases before 0.5.0 drop it.
         generation: grows whenever the owner may have changed; it fences all earlier ones.
         owner: the node that may open it; empty if any may.
         writer: the node that opened it and did not close it. It may serve under a lease, and have
@@ -184,6 +185,7 @@ class Register:
     phase: Phase = Phase.MAKING
     revision: int = 0
     claimed_bytes: int = 0
+    claim_id: str = ""
     limits: Limits = field(default_factory=Limits)
     attachments: tuple[Attachment, ...] = ()
     generation: int = 0
@@ -300,6 +302,10 @@ class Register:
         """End attachments."""
         kept = tuple(one for one in self.attachments if one.token not in tokens)
         return replace(self, attachments=kept)
+
+    def without_claim(self) -> Register:
+        """Release the quota that a resize has claimed."""
+        return replace(self, claimed_bytes=0, claim_id="")
 
     def with_listing(self, new: Listing) -> Register:
         """Add a segment to the log, or give it other copies."""
