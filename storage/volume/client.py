@@ -230,6 +230,10 @@ class VolumeClient:
         """End an attachment of any node, if it is there. Its clients are cut off."""
         return _volume(await self.request("detach", name=name, attachment=attachment))
 
+    async def detach_revoked(self) -> None:
+        """End the pool's attachments that revoked tokens created."""
+        await self.request("detach_revoked")
+
     async def limit(self, name: str, limits: Limits) -> VolumeInfo:
         """Replace the limits of a volume, which may be in use."""
         return _volume(await self.request("limit", name=name, limits=asdict(limits)))

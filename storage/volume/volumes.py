@@ -430,12 +430,14 @@ class Volumes:
         is_read_only: bool = False,
         is_remote: bool = False,
         has_failover: bool = False,
+        creator: str = "",
     ) -> Attachment:
         """Let clients of this node, or with failover of any, use a volume; idempotent by name."""
         check_name(name)
         register = await self.catalog.named(key)
         self.readers.keys.cipher(register)  # refuses without the key
-        new = Attachment(name, self.draw_id(), self.cluster.node, is_read_only, is_remote)
+        secret = f"{self.draw_id()}.{creator}" if creator else self.draw_id()
+        new = Attachment(name, secret, self.cluster.node, is_read_only, is_remote)
         if has_failover:
             self.require(VOLUME_FAILOVER)
             new = replace(new, node="", is_remote=True, has_failover=True)
@@ -445,7 +447,7 @@ class Volumes:
             rivals = [one for one in register.attachments if one.name == name] + register.writing
             tokens = {one.token for one in rivals if not is_same(one)}
             add(register.without_attachments(tokens))  # a refusal must not end them
-            register = await self._end(register, tokens)
+            register = await self.end_attachments(register, tokens)
         add(register)  # refuses before anybody is waited for
         if register.writer or register.unsealed:  # a recovery may end attachments, or find damage
             await self.route(register.ref).call("open")
@@ -456,9 +458,10 @@ class Volumes:
         """End an attachment of any node, if it is there."""
         register = await self.catalog.named(key)
         tokens = [one.token for one in register.attachments if one.name == name]
-        return await self._end(register, tokens)
+        return await self.end_attachments(register, tokens)
 
-    async def _end(self, register: Register, tokens: Collection[str]) -> Register:
+    async def end_attachments(self, register: Register, tokens: Collection[str]) -> Register:
+        """End the attachments that have these secrets, and fence their clients."""
         if not tokens:
             return register
         await self.route(register.ref).call("end", sorted(tokens), doomed=tokens)

@@ -148,8 +148,12 @@ def test_repeated_and_refused_requests_change_nothing(cloud):
         assert error.startswith(start)
     assert [api.send("list", b"[" * 9000)[0], api.send("list", None, "GET")[0]] == [400, 405]
     assert api("list") == before
+    volume(cloud, "--pool", "lab", "attach", "b", "--as", "y", "--failover")
+    uris = [view["uri"] for view in volume(cloud, "--pool", "lab", "list")]
+    assert [is_refused(uri) for uri in uris] == [False, False]
     warning = cloud.atoll("volume", "token", "revoke", "lab").stderr
-    assert warning.splitlines()[1:] == ["  atoll volume --pool lab detach a --as x --force"]
+    assert [is_refused(uri) for uri in uris] == [True, False]
+    assert warning.splitlines()[1:] == ["  atoll volume --pool lab detach b --as y --force"]
     assert api.error("list") == "401 the token 'lab' was revoked"
     assert any(event.get("operation") == "volumes:clone" for event in cloud.events())
 

@@ -100,7 +100,7 @@ class Attachment:
 
     Attributes:
         name: as its maker chose it.
-        token: the secret in the name of its export.
+        token: the secret in the name of its export: 32 hex digits, then any `creator` after a dot.
         is_read_only: whether writes are refused.
         is_remote: whether its clients may be on other machines.
         has_failover: see `storage.volume.front.failover`.
@@ -114,6 +114,14 @@ class Attachment:
     is_remote: bool = False
     has_failover: bool = False
     session: str = ""
+
+    @property
+    def creator(self) -> str:
+        """The id of the remote API's token that created it, or empty.
+
+        It is part of the secret because a node of 0.4.0 would drop a new field.
+        """
+        return self.token.partition(".")[2]
 
     def repeats(self, old: Attachment) -> bool:
         """Return whether this new attachment asks for what an existing one provides."""

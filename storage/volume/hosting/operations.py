@@ -25,6 +25,7 @@ from storage.volume.model import (
     VolumeInfo,
 )
 from storage.volume.nbd.exports import Exports, export_name
+from storage.volume.remote.revocation import Revocations
 from storage.volume.top import Activity
 from storage.volume.volumes import Volumes, check_name
 
@@ -202,6 +203,7 @@ class Operations:
         is_read_only: bool,
         is_remote: bool,
         has_failover: bool = False,
+        creator: str = "",
     ) -> Json:
         key = self._key(name)
         if has_failover:
@@ -209,15 +211,21 @@ class Operations:
             await self._doors.failover.open_all()
         elif is_remote:
             await self._doors.open_remote()
-        made = await self._volumes.attach(
+        attach = partial(
+            self._volumes.attach,
             key,
             attachment,
             Mode(mode),
             is_read_only=is_read_only,
             is_remote=is_remote,
             has_failover=has_failover,
+            creator=creator,
         )
-        return asdict(self._attachment(key, made)) | await self._failover_fields(made)
+        if creator:
+            created = await Revocations(self._volumes).attach(key, creator, attach)
+        else:
+            created = await attach()
+        return asdict(self._attachment(key, created)) | await self._failover_fields(created)
 
     async def _failover_fields(self, attachment: Attachment) -> Json:
         """Return the fields of `AttachmentInfo` that need a call to each node."""
@@ -231,6 +239,9 @@ class Operations:
 
     async def _do_detach(self, name: str, attachment: str) -> Json:
         return self._shown(await self._volumes.detach(self._key(name), attachment))
+
+    async def _do_detach_revoked(self) -> None:
+        await Revocations(self._volumes).enforce_in(self._pool)
 
     async def _do_limit(self, name: str, limits: Mapping[str, Mapping[str, int]]) -> Json:
         wanted = Limits(**{kind: Rate(**rate) for kind, rate in limits.items()})

@@ -45,6 +45,7 @@ from storage.volume.hosting.tcp import listen
 from storage.volume.keys import DataKeys
 from storage.volume.maintenance import Upkeep
 from storage.volume.nbd.exports import Exports
+from storage.volume.remote.revocation import Revocations
 from storage.volume.segments.layout import Layout
 from storage.volume.top import Json
 from storage.volume.volumes import Volumes
@@ -106,6 +107,7 @@ async def serve(context: RoleContext, task_status: trio.TaskStatus[Answering]) -
             is_ready.set()
             nursery.start_soon(failover.run)
             nursery.start_soon(upkeep.run)
+            nursery.start_soon(Revocations(volumes).run)
             nursery.start_soon(publish_held_space, node, volumes)
             nursery.start_soon(drop_scratch, volumes, exports)
             if config[MetricsSettings].enabled:

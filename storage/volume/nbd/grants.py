@@ -24,7 +24,7 @@ from blake3 import blake3
 from atoll.world.ownership import open_shared, share
 
 FOLDER: Final = "grants-v1"
-_TOKEN: Final = re.compile(r"(?<=:)[0-9a-f]{32}(?=$|\?)")
+_TOKEN: Final = re.compile(r"(?<=:)[0-9a-f]{32}(?:\.[\w.-]+)?(?=$|\?)")
 _ACL_VERSION, _NO_ID = 2, 0xFFFFFFFF
 _OWNER, _USER, _GROUP, _MASK, _OTHERS = 0x01, 0x02, 0x04, 0x10, 0x20  # linux/posix_acl.h
 

@@ -91,6 +91,8 @@ class VolumeApi:
                 )
             client = VolumeClient(self._world.network, self._data, token.pool)
             arguments = {**request.arguments(), **operation.fixed}
+            if name == "attach":
+                arguments["creator"] = token.id
             async with self._limiter:
                 result = await client.request(operation.method or name, **arguments)
             status = 200

@@ -81,8 +81,15 @@ def list_tokens(data: Path, as_json: bool) -> None:
 @click.argument("name", callback=checked_name)
 @json_option
 def revoke(data: Path, name: str, as_json: bool) -> None:
-    """Revoke a token on all nodes. Its pool's volumes and attachments remain."""
+    """Revoke a token on all nodes, and end the attachments that it created."""
     pool = _with_tokens(data, lambda tokens: tokens.revoke(name)).pool
+    try:
+        run(data, lambda client: client.detach_revoked(), pool)
+    except OperatorError as error:
+        raise OperatorError(
+            f"{name} is revoked, but its attachments may not have ended yet: {error}; "
+            "the nodes keep trying, and you can repeat this command to check"
+        ) from error
     show({"revoked": name}, [f"{name} is revoked"], as_json)
     commands = [
         f"  atoll volume --pool {pool} detach {volume.name} --as {attachment.name} --force"

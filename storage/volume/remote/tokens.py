@@ -29,6 +29,11 @@ class Token:
     is_revoked: bool = False
     revision: int = 0
 
+    @property
+    def id(self) -> str:
+        """Distinguishes it from other tokens that had its name. It is not secret."""
+        return f"{self.name}.{self.digest[:16]}"
+
 
 class Tokens:
     """All tokens. Methods raise as those of `Documents`. On cancel: they may take effect."""
@@ -56,6 +61,11 @@ class Tokens:
         if token is None:
             raise MissingError(f"there is no token {name!r}")
         return token
+
+    async def is_revoked(self, id_: str) -> bool:
+        """Return whether a token is known to be revoked, even if a new one has its name."""
+        token = await self.documents.get(id_.rpartition(".")[0])
+        return token is not None and (token.is_revoked or token.id != id_)
 
     async def verify(self, text: str) -> Token:
         """Return a valid token, or raise TokenError."""
