@@ -3,12 +3,13 @@
 `device.json` names the cluster and the device. So a disk is never mistaken for another
 one. If there is a file `failed` beside it, the device must not be used any more; the file says
 why. A file `cleared` names the epoch in which the device last dropped its former listings.
+A file `supersedes` names the disks that were this device before this one got its vote.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
 from functools import cached_property, lru_cache, partial
@@ -41,6 +42,8 @@ FIRST_MAP_BYTES_MAX = 64 * 2**30
 _DESCRIPTION = "device.json"
 _FAILED = "failed"
 _CLEARED = "cleared"
+_SUPERSEDES = "supersedes"
+_SUPERSEDES_MAGIC = "ATOLLSU1"
 DEVICE_ENTRIES = frozenset((_DESCRIPTION, INDEX))
 """A folder with any of these is, or was, a device."""
 _NEVER_THERE = "touched"
@@ -312,9 +315,33 @@ class DeviceFolder:
             return False
         return description is not None and description.is_filled
 
-    def set_filled(self) -> None:
-        """Give the device its vote, because it now holds everything that the others do."""
+    def set_filled(self, known_ids: Iterable[str] = ()) -> None:
+        """Give the device its vote, because it now holds everything that the others do.
+
+        1. Store which disks it supersedes. That has no effect until the next step.
+        2. Mark it as filled.
+
+        Args:
+            known_ids: the ids of all disks that are known to have been this device.
+        """
+        description = self.read()
+        if description is None or description.is_filled:
+            return
+        if others := [other for other in known_ids if other != description.device_id]:
+            line = " ".join((_SUPERSEDES_MAGIC, description.device_id, *others))
+            self._disk.replace(self.root / _SUPERSEDES, f"{line}\n".encode())
         self._update(partial(replace, is_filled=True))
+
+    def superseded_ids(self) -> list[str]:
+        """Return the ids of the disks that this one has superseded; none if it cannot be read."""
+        try:
+            description, text = self.read(), self._read_file(self.root / _SUPERSEDES)
+        except RefusedError:
+            return []
+        if description is None or not description.is_filled or text is None:
+            return []
+        words = text.decode(errors="replace").split()
+        return words[2:] if words[:2] == [_SUPERSEDES_MAGIC, description.device_id] else []
 
     def is_cleared(self, epoch: int) -> bool:
         """Return whether `set_cleared` was called with this epoch, and for this very device."""

@@ -457,7 +457,7 @@ class Replacement:
                 f"device {self._number} is being filled from a majority; nothing has to be lost"
             )
         await record_loss(node.store, node.replicas[self._number])
-        self._folder.set_filled()
+        self._folder.set_filled(node.past.disks.ids(self._number))
 
 
 def voting_devices(reports: Iterable[Report | None]) -> set[int]:

@@ -203,5 +203,5 @@ def _install_here(running: Running, file: RingsFile) -> None:
             raise OperatorError("it has the rings of another recovery")
         _check_membership(running, own, rings)
         for number in list(node.local.by_number):  # no majority is left to confirm a replaced disk
-            DeviceFolder(disk, node.folder.device(number)).set_filled()
+            DeviceFolder(disk, node.folder.device(number)).set_filled(node.past.disks.ids(number))
         write_rings(disk, node.folder.rings, file)

@@ -91,6 +91,7 @@ class LocalDevices:
         self._replicas = replicas
         self._open_index = open_index
         self._past = past
+        self._saving = trio.Lock()
         self._scopes: dict[int, trio.CancelScope] = {}
         self._awaited: set[int] = set()
         self._hanging: set[int] = set()
@@ -219,13 +220,46 @@ class LocalDevices:
                     if number not in self._scopes:
                         self._scopes[number] = trio.CancelScope()
                         nursery.start_soon(self._connect, device, self._scopes[number])
-                    _look_after(number, device)
+                    self._look_after(number, device)
                 for one in [one for one in self._gone if trio.current_time() >= one[2]]:
                     one[1].index.close()
                     self._gone.remove(one)
                 self._find_returned()
                 is_awaiting = bool(self._awaited - self._hanging)
                 await rest(awaited_s if is_awaiting else interval_s)
+
+    def _look_after(self, number: int, device: LocalDevice) -> None:
+        """Stop reading a device that another process failed; let one vote once it is filled."""
+        if not device.replica.failed and (reason := device.watch.look()) is not None:
+            device.replica.failed = reason
+            log.error("device failed", device=number, reason=reason)
+        if not device.replica.is_filled and device.folder.is_filled():
+            self._learn_superseded(number)
+            device.replica.is_filled = True
+            log.info("device is filled and now votes", device=number)
+
+    async def give_vote(self, number: int, rings: Rings) -> None:
+        """Mark a device as filled, and store at once that its earlier disks are superseded.
+
+        On cancel: the device may have its vote; the keeper then stores the history later.
+        """
+        threads = self._world.threads
+        await threads.run(self._folder_of(number).set_filled, self._past.disks.ids(number))
+        self._learn_superseded(number)
+        with suppress(DiskError):  # the keeper retries, and logs the error
+            await self.save_history(rings)
+
+    async def save_history(self, rings: Rings) -> None:
+        """Store the history of all devices. On cancel: it may have been stored.
+
+        Raises:
+            DiskError: it cannot be stored.
+        """
+        async with self._saving:
+            await self._world.threads.run(self._past.save, rings.devices.keys())
+
+    def _learn_superseded(self, number: int) -> None:
+        self._past.disks.add(number, dict.fromkeys(self._folder_of(number).superseded_ids(), True))
 
     def _still_open(self) -> set[int]:
         """Return the devices that came back but are still open; none may be opened twice."""
@@ -295,7 +329,7 @@ class LocalDevices:
                 replica.failed = self._doubt(number, device_id, commits)
 
     def _doubt(self, number: int, device_id: str, commits: int) -> str | None:
-        """Fail a device that was set back to an earlier state, and return the reason.
+        """Fail a device that was set back or superseded, and return the reason.
 
         A node that is the only one cannot get the lost data from others, so it trusts its devices.
         """
@@ -304,8 +338,10 @@ class LocalDevices:
         reason = self._past.learn(number, device_id, commits)
         if reason is not None:
             log.error("device failed", device=number, reason=reason)
-            with suppress(DiskError):  # the other processes of this node notice it the same way
-                self._folder_of(number).fail(reason)
+            folder = self._folder_of(number)
+            if _device_id(folder) == device_id:  # the right disk may have been mounted meanwhile
+                with suppress(DiskError):  # the node's other processes notice it the same way
+                    folder.fail(reason)
         return reason
 
     def _open_folder(self, folder: DeviceFolder, number: int, client: DiskClient) -> LocalDevice:
@@ -328,6 +364,7 @@ class LocalDevices:
             number, index, folder.payloads, client, self._world, self._reserve_bytes
         )
         replica.is_filled = description.is_filled
+        self._learn_superseded(number)
         device_id = description.device_id
         watch = FolderWatch(folder, device_id, index, has_shards=description.has_shards)
         return LocalDevice(folder, device_id, index, replica, highest, client, watch)
@@ -345,13 +382,3 @@ def _device_id(folder: DeviceFolder) -> str:
 
 def _is_new(folder: DeviceFolder, device_id: str) -> bool:
     return _device_id(folder) not in ("", device_id)
-
-
-def _look_after(number: int, device: LocalDevice) -> None:
-    """Stop reading a device that another process failed; let a device vote once it is filled."""
-    if not device.replica.failed and (reason := device.watch.look()) is not None:
-        device.replica.failed = reason
-        log.error("device failed", device=number, reason=reason)
-    if not device.replica.is_filled and device.folder.is_filled():
-        device.replica.is_filled = True
-        log.info("device is filled and now votes", device=number)

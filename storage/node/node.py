@@ -338,9 +338,10 @@ def node_handlers(node: Node, world: World, ask: Ask, survey: Survey) -> dict[st
         devices = node.local.commit_counts()
         wall_ns, latest_ms = world.clock.wall_ns(), node.clock.latest_ms
         past = node.past.of(arguments[0])
+        disks = node.past.disks.dump((*devices, *arguments[0]))
         # Nodes of 0.4.0 and older send no address, and accept no further field.
         listed = [address_in(node.follower.rings, session.hello)] if session.hello.address else []
-        return Reply((devices, node.epochs.current, wall_ns, latest_ms, past, *listed))
+        return Reply((devices, node.epochs.current, wall_ns, latest_ms, past, *listed), disks)
 
     async def rings(_: Session, __: tuple[Any, ...], ___: bytes | memoryview) -> Reply:
         return Reply(None, node.follower.rings.file.dump())

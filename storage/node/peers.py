@@ -54,7 +54,8 @@ The call takes the numbers of the caller's devices. The answer has the own devic
 is called (number → device id, commits), the epoch of its rings, its physical time in nanoseconds,
 the physical time of the latest timestamp that it knows in milliseconds, and what it remembers about
 the devices of the caller (in the same form as its own). If the caller's hello has an address, the
-answer ends with the caller's address according to those rings.
+answer ends with the caller's address according to those rings. The answer's data, which 0.4.0
+ignores, is the `DiskHistory` of both nodes' devices.
 """
 RINGS = "rings"
 """The method that returns a node's rings, as the bytes of their file."""
@@ -305,7 +306,7 @@ class Peers:
         return [number for number, device in devices if self._node.owns(device)]
 
     def _trusted(self, known: Known, held: Mapping[Any, Any]) -> dict[int, str]:
-        """Return the ids of a node's devices, without those that lost commits they had made."""
+        """Return the ids of a node's devices, without those that were set back or superseded."""
         trusted = {}
         for number, (device_id, commits) in parse_history(held).items():
             reason = None if self._past is None else self._past.learn(number, device_id, commits)
@@ -337,10 +338,11 @@ class Peers:
         try:
             reply = await known.peer.probe(STANDING, (self._own_devices(),), LOOK_DEADLINE_S)
             held, epoch, wall_ns, latest_ms, past, *listed = reply.value
-            devices = self._trusted(known, held)
-            if self._past is not None and past:
+            if self._past is not None and (past or reply.data):
+                self._past.disks.merge(bytes(reply.data))
                 self._past.hear(parse_history(past))
                 self._look_back()
+            devices = self._trusted(known, held)
             between_ns = (asked_ns + clock.wall_ns()) / 2
             former_ahead_s = known.clock_ahead_s
             known.clock_ahead_s = (wall_ns - between_ns) / 1e9

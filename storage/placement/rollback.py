@@ -3,7 +3,8 @@
 A device, or a whole machine, that is restored from an older copy has forgotten writes that it had
 accepted. With its vote, an acknowledged write could be outvoted. So nodes remember how many commits
 each device has made, and exchange this before they work together. A device that has fewer commits
-than before is marked as failed, until it has been emptied and filled again.
+than before is marked as failed, until it has been emptied and filled again. So is a disk that
+returns after its replacement got the vote; see `storage.placement.disk_history`.
 """
 
 from __future__ import annotations
@@ -15,9 +16,11 @@ from typing import Any
 
 from atoll.log import get_logger
 from atoll.world import Disk, DiskError, FileTooLargeError, read_file
+from storage.placement.disk_history import DiskHistory
 
 SET_BACK = "it was set back"
-_FILE_SIZE_BYTES_MAX = 1024 * 1024
+SUPERSEDED = "it was superseded"
+_FILE_SIZE_BYTES_MAX = 16 * 1024 * 1024
 log = get_logger()
 
 
@@ -34,23 +37,36 @@ class CommitHistory:
     """What a node knows about the past of all devices.
 
     Args:
-        path: the file that keeps this while none of the node's processes runs.
+        path: the file that keeps this while none of the node's processes runs. The history of
+            disks is in a second file, because 0.4.0 accepts no further fields. That one is ignored
+            without the first, so an operator who restores a cluster deletes only one.
     """
 
     def __init__(self, disk: Disk, path: Path) -> None:
         self._disk = disk
         self._path = path
-        self._known = self._read()
+        self._disks_path = path.with_suffix(".disks")
+        self._known: dict[int, tuple[str, int]] = {}
+        self.disks = DiskHistory()
+        self._load()
         self._saved = dict(self._known)
+        self._saved_disks: bytes | None = None
 
     def learn(self, number: int, device_id: str, commits: int) -> str | None:
-        """Record a device's commits; return why it must not be used, if it had more before.
+        """Record a device's commits; return why it must not be used, if it is outdated.
 
         Args:
-            device_id: an emptied device has a new id, and so no past.
+            device_id: an emptied device has a new id, and so no earlier commits.
             commits: how many it has made; the last one may still be running, and may fail.
         """
+        if self.disks.is_superseded(number, device_id):
+            return (
+                f"{SUPERSEDED}: another disk has since been filled as device {number}, so this one "
+                "is outdated (mount the newer disk if you still have it)"
+            )
         known_id, known_commits = self._known.get(number, ("", 0))
+        if device_id != known_id:
+            self.disks.add(number, {device_id: False})
         if device_id == known_id and commits < known_commits:
             return f"{SET_BACK}: it had {known_commits} commits, now it has {commits}"
         if device_id != known_id or commits - 1 > known_commits:
@@ -60,6 +76,7 @@ class CommitHistory:
     def hear(self, told: Mapping[int, tuple[str, int]]) -> None:
         """Add what another node remembers."""
         for number, (device_id, commits) in told.items():
+            self.disks.add(number, {device_id: False})
             known_id, known_commits = self._known.get(number, (device_id, 0))
             if device_id == known_id and commits > known_commits:
                 self._known[number] = device_id, commits
@@ -74,20 +91,29 @@ class CommitHistory:
         Raises:
             DiskError: it cannot be stored.
         """
-        known = self.of(devices)
+        known, disks = self.of(devices), self.disks.dump(devices)
+        if disks != self._saved_disks:  # first, so that an ignored file never becomes valid again
+            if disks:
+                self._disk.replace(self._disks_path, disks)
+            else:
+                self._disk.unlink(self._disks_path)
+            self._saved_disks = disks
         if known != self._saved:
             self._disk.replace(self._path, json.dumps(known).encode())
             self._saved = known
 
-    def _read(self) -> dict[int, tuple[str, int]]:
+    def _load(self) -> None:
+        path = self._path
         try:
-            return parse_history(
-                json.loads(read_file(self._disk, self._path, _FILE_SIZE_BYTES_MAX))
-            )
+            text = read_file(self._disk, path, _FILE_SIZE_BYTES_MAX)
+            self._known = parse_history(json.loads(text))
+            path = self._disks_path
+            self.disks.merge(read_file(self._disk, path, _FILE_SIZE_BYTES_MAX))
         except FileNotFoundError:
-            return {}
+            pass
         except (DiskError, FileTooLargeError, AttributeError, TypeError, ValueError) as error:
             log.warning(
-                "cannot read the devices' commit history", path=str(self._path), reason=str(error)
+                "cannot read the devices' commit history", path=str(path), reason=str(error)
             )
-            return {}
+        for number, (device_id, _) in self._known.items():
+            self.disks.add(number, {device_id: False})

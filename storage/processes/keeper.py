@@ -520,8 +520,7 @@ class Keeper:
             await rest(REMEMBER_INTERVAL_S)
             try:
                 self._node.local.look_back()
-                devices = self._node.follower.rings.devices
-                await self._world.threads.run(self._node.past.save, devices.keys())
+                await self._node.local.save_history(self._node.follower.rings)
             except FAILURES as error:
                 log.warning("cannot store the devices' commit history", reason=str(error))
 

@@ -33,7 +33,7 @@ from storage.device.recovery import DATA_FILE
 from storage.model.index import Index, IndexFailedError, IndexFullError, Snapshot
 from storage.model.path import PathHasher
 from storage.placement.rings import read_rings
-from storage.placement.rollback import SET_BACK
+from storage.placement.rollback import SET_BACK, SUPERSEDED, CommitHistory
 from storage.salvage import packs, repairs
 from storage.salvage.originals import read_changes
 from storage.salvage.orphans import keep_orphans
@@ -66,7 +66,11 @@ def salvage_device(
         raise OperatorError(f"{device.root}: there is no device, or its node has no cluster.json")
     if (description.cluster_id, description.number) != (cluster.cluster_id, number):
         raise OperatorError(f"{device.root}: it is not device {number} of this cluster")
-    if SET_BACK in (device.failure() or ""):
+    failure = device.failure() or ""
+    is_superseded = CommitHistory(disk, node.past).disks.is_superseded(
+        number, description.device_id
+    )
+    if is_superseded or SUPERSEDED in failure or SET_BACK in failure:
         raise OperatorError(f"{device.root} is outdated; run: atoll device replace {number}")
     rings, pending = read_rings(disk, node.rings), device.root / "salvage" / "pending"
     if is_index_lost and REPORT not in disk.entries(pending):

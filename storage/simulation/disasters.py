@@ -20,6 +20,7 @@ from storage.simulation.faults import CLOCK_OFF, DATA
 from storage.simulation.index_disks import IndexDisks
 from storage.simulation.machine import DARK_S_MAX, DeviceCopy, Machine
 from storage.simulation.network import Host
+from storage.simulation.old_disks import OldDisks
 from storage.simulation.rot import flip_a_bit
 from storage.simulation.seeded import current_scheduler
 
@@ -55,6 +56,7 @@ class Disasters:
         paces_s = REPAIR_PACES_S if deaths.are_possible else PACES_S
         self._pace_s = paces_s[random.randrange(len(paces_s))]
         self._index_disks = IndexDisks(cluster, random)
+        self._old_disks = OldDisks(cluster)
         self._unlucky = 0
         self._paused: list[Machine] = []
         self._cuts: dict[str, set[tuple[Host, Host]]] = {}
@@ -72,6 +74,8 @@ class Disasters:
         """Cause faults for one day, until cancelled; then end all of them."""
         devices = self._cluster.devices
         self._unlucky = devices[self._random.randrange(len(devices))]
+        if (returning := self._old_disks.draw()) is not None:
+            self._unlucky = returning
         self._faults.note("unlucky", f"device {self._unlucky}")
         kill = self._deaths.draw(self._unlucky)
         self._missing = None if kill else self._choose_missing()
@@ -220,14 +224,15 @@ class Disasters:
 
     async def _replace(self) -> None:
         """Replace the unlucky device with an empty one, once; perhaps restore an old copy first."""
-        if self._cluster.shape.has_index_disks and self._copy is None:
+        has_copy = self._copy is not None or self._old_disks.is_due
+        if self._cluster.shape.has_index_disks and not has_copy:
             await self._index_disks.strike(self._unlucky)
             if self._index_disks.end():
                 self._empty()
             return
         if self._cluster.shape.replicas == 1:
             return
-        if self._copy is not None:
+        if has_copy:
             while not self._set_back():
                 await trio.sleep(SET_BACK_LOOK_S)
             while self._cluster.machine_of(self._unlucky).folder(self._unlucky).failure() is None:
@@ -239,7 +244,10 @@ class Disasters:
                 self._empty()
 
     def _set_back(self, dark_s_max: float = DARK_S_MAX) -> bool:
-        """Restore the unlucky device from the copy, if its node can tell that the copy is older."""
+        """Restore the unlucky device from an old disk or a copy, if nodes can tell its age."""
+        if self._old_disks.mount(dark_s_max):
+            self._is_older = True
+            return True
         machine, number = self._cluster.machine_of(self._unlucky), self._unlucky
         known = CommitHistory(machine.disk, DATA.past).of([number]).get(number)
         if self._copy is None or known is None or known[1] <= self._copy.index.transactions + 1:
@@ -268,6 +276,7 @@ class Disasters:
     def _empty(self, dark_s_max: float = DARK_S_MAX) -> None:
         machine = self._cluster.machine_of(self._unlucky)
         machine.cut_power(dark_s_max)
+        self._old_disks.keep(self._unlucky)
         machine.empty(self._unlucky)
         self._is_older = False
         self._cluster.format(machine, self._unlucky, is_filled=False)

@@ -76,6 +76,10 @@ SHARES = {
 """The share of runs that may have a fault, if it is not half. The rare ones prolong a run."""
 FRAGMENTS_WAIT = "fragments wait for their record until a sweep has passed"
 """Comes with `CLOCK_OFF`, because only a wrong clock makes such fragments look abandoned."""
+OLD_DISK_RETURNS = "a replaced disk is mounted again"
+OLD_HISTORY_RETURNS = "a replaced disk returns with its node's old history"
+RETURN_KINDS = dict.fromkeys((OLD_DISK_RETURNS, OLD_HISTORY_RETURNS), "a device is emptied")
+"""The faults of `storage.simulation.old_disks`, and the general kind that enables each."""
 TORN_APPEND = "an append to a pack is torn"
 FAILED_SYNC = "the sync of a pack fails"
 POWER_IN_MOVE = "power goes out during compaction or conversion"
@@ -160,6 +164,7 @@ class FaultInjector:
         self.note = note
         self.kinds = {kind for kind in KINDS if random.random() < SHARES.get(kind, 0.5)}
         special = PACK_KINDS | INDEX_KINDS | SLOW_KINDS | SITE_KINDS | {FRAGMENTS_WAIT: CLOCK_OFF}
+        special |= RETURN_KINDS
         self.kinds |= {kind for kind, general in special.items() if general in self.kinds}
         self.counts = Counter(dict.fromkeys((*KINDS, *special), 0))
         self.writer_step: Callable[[Process, str, Path], None] = lambda *_: None

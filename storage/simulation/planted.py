@@ -63,6 +63,7 @@ from storage.simulation.faults import (
     FULL_IN_MOVE,
     LOGS_LOST,
     POWER_IN_MOVE,
+    RETURN_KINDS,
     SITES_APART,
     TORN_APPEND,
 )
@@ -379,6 +380,14 @@ BUGS = {
         "a device that was set back to an older copy votes",
         (Patch(CommitHistory, "learn", _doubt_nothing),),
         (suffering("a device is set back", "a device is emptied"),),
+        nodes=3,
+        is_rare=True,
+    ),
+    "superseded-disk": Bug(
+        "a disk votes again after its replacement has voted",
+        (Patch(CommitHistory, "learn", _doubt_nothing),),
+        (suffering("a device is emptied", *RETURN_KINDS),),
+        seed=5,
         nodes=3,
         is_rare=True,
     ),

@@ -14,6 +14,7 @@ from storage.placement.rings import Rings, read_rings, ring_path
 from storage.placement.rollback import CommitHistory
 from storage.replica.absent import AbsentReplica
 from storage.replica.interface import Replica
+from storage.rpc.connection import Reply
 from storage.rpc.peer import Peer
 from storage.rpc.remote import RemoteReplica
 from storage.rpc.settings import RpcSettings
@@ -37,8 +38,8 @@ async def test_a_device_is_met_that_its_node_had_before_the_rings_came() -> None
     node = NodeIdentity("00" * 16, 0, OWN)
     peers = Peers(world, IDENTITY, node, replicas, RpcSettings(), Epochs())
 
-    async def probe(*_: object) -> SimpleNamespace:
-        return SimpleNamespace(value=(devices, 1, world.clock.wall_ns(), 0, {}))
+    async def probe(*_: object) -> Reply:
+        return Reply((devices, 1, world.clock.wall_ns(), 0, {}))
 
     devices = {1: ("aa", 5), 2: ("bb", 5), 3: ("cc", 5)}
     known = Known(cast(Peer, SimpleNamespace(probe=probe, ready=None)))
@@ -67,9 +68,9 @@ async def test_a_device_that_was_set_back_is_not_believed() -> None:
     )
     theirs, told = ("bb", 100), {}
 
-    async def probe(method: str, arguments: tuple[list[int]], deadline_s: float) -> SimpleNamespace:
+    async def probe(method: str, arguments: tuple[list[int]], deadline_s: float) -> Reply:
         assert (method, arguments) == (STANDING, ([0],))
-        return SimpleNamespace(value=({1: theirs}, 1, world.clock.wall_ns(), 0, told))
+        return Reply(({1: theirs}, 1, world.clock.wall_ns(), 0, told))
 
     known = Known(cast(Peer, SimpleNamespace(probe=probe, ready=None)))
     peers.follow(rings_of(1))
