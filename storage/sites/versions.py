@@ -195,8 +195,6 @@ class Versions:
         async def write(home: ContainerRecord) -> None:
             added = await store.grafts.store_empty(home, name, graft, RecordState.TOMBSTONE, {})
             target, current = writes.target(home, name), await store.objects.trace(home, name)
-            if current is not None and current.container_id != home.id:
-                current = None
             await writes.list(target, [target.rows.current(current, added.changed)])
 
         with self._site.request():

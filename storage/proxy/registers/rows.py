@@ -30,6 +30,9 @@ VERSIONS_MAX = 32
 class NameRows:
     """The rows of one name: its own, and those of its versions.
 
+    A failed write may have left a record of an earlier container with the same name. The rows show
+    such a record as deleted.
+
     Args:
         account_hash: name hash of the account.
         container_hash: name hash of the container.
@@ -69,11 +72,15 @@ class NameRows:
             record: the current version; None if none is visible.
             timestamp: the timestamp of the latest write to the name.
         """
+        if record is not None and record.container_id != self._container_id:
+            record = None
         row = object_row(record, timestamp, self._policy)
         return self._put(self._container_id, self._name, row)
 
     def version(self, record: ObjectRecord, hidden: Timestamp | None = None) -> PutRow:
         """Return the row of a version; see `storage.model.version_rows.version_row`."""
+        if record.container_id != self._container_id:
+            return self.removed(record.created, hidden or record.changed)
         return self._of_version(record.created, version_row(record, self._policy, hidden))
 
     def removed(self, created: bytes, timestamp: Timestamp) -> PutRow:
@@ -95,9 +102,8 @@ class NameRows:
         """
         seen = {one.created: one for one in records if one.is_visible}
         head = seen[max(seen)] if seen else None
-        # A failed write may have left a record of an earlier container with the same name.
         seen = {at: one for at, one in seen.items() if one.container_id == self._container_id}
-        rows = [self.current(None if head is None else seen.get(head.created), timestamp)]
+        rows = [self.current(head, timestamp)]
         newest = sorted(seen)[-VERSIONS_MAX:] if any(map(has_version_row, seen.values())) else ()
         for stamp in sorted({*created, *newest}):
             one = seen.get(stamp)

@@ -207,7 +207,7 @@ async def test_a_record_of_an_earlier_bucket_is_never_listed(env, versioned, aut
     assert not await audit(env)
     await env.store.create_container(*PLACE, {})
     assert not await audit(env)
-    await forge_row(env, "o", record)
+    await forge_row(env, "o", record._replace(container_id=(await env.container()).id))
     assert await audit(env) == {"o"}
     assert await listings(env) == ([], [], (0, 0, 0))
 
@@ -283,3 +283,19 @@ async def test_the_stored_checkpoint(alone, autojump_clock):
     for stored, expected in ((checkpoint.encode(), checkpoint), (b"LA\2newer", Checkpoint())):
         await device.replica.commit([Prove(LISTING_AUDIT, stored)], 5)
         assert read_checkpoint(device.index) == expected
+
+
+@pytest.mark.parametrize("versioned", [Versioning.OFF, Versioning.ENABLED])
+async def test_writes_do_not_list_a_record_of_an_earlier_bucket(env, versioned, autojump_clock):
+    leftover = await env.put("o", b"of a failed write", versioned)
+    await lose_row(env, "o")
+    if not leftover.is_null:
+        await lose_row(env, "o", leftover.created)
+    await env.store.delete_container(*PLACE)
+    await env.store.create_container(*PLACE, {})
+    record = await env.put("o", b"new", Versioning.ENABLED)
+    assert len((await listings(env))[1]) == 1
+    await env.store.delete_version(await env.container(), "o", record.version_id)
+    assert await listings(env) == ([], [], (0, 0, 0))
+    assert not await audit(env)
+    await env.store.delete_container(*PLACE)

@@ -267,9 +267,12 @@ async def test_a_listed_record_of_an_earlier_bucket_does_not_block_a_deletion(
         patch.setattr("storage.sites.versions.Versions.add_tombstone", AsyncMock())
         b.restart_keeper()
         await b.catch_up()
-    version = (await a.call("PutObject", "key", Body=b"new"))["VersionId"]
-    await b.catch_up()
-    await a.call("DeleteObject", "key", VersionId=version)
+    # Writes of 0.4.0 listed such a record.
+    container, writes = await b.store.container(*BUCKET), b.store.records.writes
+    leftover = (await b.store.objects.trace(container, "key"))._replace(container_id=container.id)
+    assert leftover.is_data
+    target, now = writes.target(container, "key"), b.store.clock.now()
+    await writes.list(target, [target.rows.current(leftover, now)])
     await a.call("DeleteBucket")
     await b.catch_up()
     assert await b.store.container(*BUCKET) is None
