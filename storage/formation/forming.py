@@ -59,7 +59,7 @@ from storage.node.joining import join_cluster
 from storage.placement.device_classes import choose_classes
 from storage.placement.first_rings import RingPlace
 from storage.placement.node_file import NodeIdentity, read_node, rpc_address
-from storage.placement.rings import open_rings, read_rings
+from storage.placement.rings import Rings, open_rings, read_rings
 from storage.placement.rings_file import FILE_NAME as RINGS_FILE
 from storage.placement.weights import size_weights
 
@@ -278,7 +278,7 @@ class Formation:
         )
         for number in sorted(numbers):
             try:
-                self._format(cluster, number, is_new=is_new)
+                self._format(cluster, rings, number, is_new=is_new)
             except (RefusedError, DiskError, OSError) as error:
                 if record.nonce:
                     raise
@@ -286,12 +286,26 @@ class Formation:
         if record.nonce:
             write_formation(disk, data, replace(record, nonce=""))
 
-    def _format(self, cluster: Cluster, number: int, *, is_new: bool) -> None:
-        if self._disks.place(number):
-            folder = self._folder
-            format_devices(self._world, folder, self._config, cluster, [number], is_filled=is_new)
-            if not is_new:
-                self._tell(f"device {number} is empty, and will be filled from the other copies")
+    def _format(self, cluster: Cluster, rings: Rings, number: int, *, is_new: bool) -> None:
+        if not self._disks.place(number):
+            return
+        if not is_new:
+            if _has_only_copies(rings, number):
+                self._tell(
+                    f"warning: device {number} is empty, and had the only copy of some data; mount "
+                    f"its disk, or give that data up with: atoll device replace {number}"
+                )
+                return
+            self._tell(f"device {number} is empty, and will be filled from the other copies")
+        format_devices(self._world, self._folder, self._config, cluster, [number], is_filled=is_new)
+
+
+def _has_only_copies(rings: Rings, number: int) -> bool:
+    """Return whether some partition has no other voter, apart from those still being filled."""
+    placement = rings.placement()
+    tables = zip(placement.voters_of_all(), placement.arrivals_of_all(), strict=True)
+    groups = {group for voters, arrivals in tables for group in zip(voters, arrivals, strict=True)}
+    return any(set(voters).difference(arrivals) == {number} for voters, arrivals in groups)
 
 
 def _new_node(status: Status) -> NewNode:

@@ -79,3 +79,14 @@ async def test_keys_are_not_replaced_while_the_rings_and_disks_are_missing(tmp_p
                     await trio.sleep(0.05)
                 nursery.cancel_scope.cancel()
     assert (tmp_path / "data/cluster.json").read_bytes() == keys
+
+
+async def test_the_disk_with_the_only_copy_is_not_replaced(tmp_path, capsys):
+    node = Node(tmp_path)
+    first = await node.start("a")
+    (tmp_path / "a").rename(tmp_path / "unmounted")
+    assert await node.start("a") == [None] * 3
+    assert "had the only copy" in capsys.readouterr().out
+    shutil.rmtree(tmp_path / "a")
+    (tmp_path / "unmounted").rename(tmp_path / "a")
+    assert await node.start("a") == first
