@@ -315,7 +315,7 @@ class DeviceFolder:
             return False
         return description is not None and description.is_filled
 
-    def set_filled(self, known_ids: Iterable[str] = ()) -> None:
+    def set_filled(self, known_ids: Iterable[str] = (), device_id: str = "") -> None:
         """Give the device its vote, because it now holds everything that the others do.
 
         1. Store which disks it supersedes. That has no effect until the next step.
@@ -323,9 +323,12 @@ class DeviceFolder:
 
         Args:
             known_ids: the ids of all disks that are known to have been this device.
+            device_id: if given, nothing happens if another disk was mounted meanwhile.
         """
         description = self.read()
         if description is None or description.is_filled:
+            return
+        if device_id not in ("", description.device_id):
             return
         if others := [other for other in known_ids if other != description.device_id]:
             line = " ".join((_SUPERSEDES_MAGIC, description.device_id, *others))

@@ -40,7 +40,7 @@ class Status:
     nonce: str = ""
     listen: str = ""
     devices: tuple[tuple[str, str, int], ...] = ()
-    token: str = field(default="", repr=False)
+    token: str = field(default="", repr=False, compare=False)
     founders: Mapping[str, str] = field(default_factory=dict)
     members: tuple[str, ...] = ()
     epoch: int = 0
@@ -85,7 +85,8 @@ def decide(own: Status, answers: Answers, previous: Answers) -> Create | Join | 
     nodes = sorted([own, *others], key=lambda one: (one.state is State.EMPTY, one.address))
     used = [one for one in nodes if one.state is not State.EMPTY]
     if used and [one.state for one in used] != [State.STANDALONE]:
-        return Wait([_explain_used(used)] if answers == previous else ())  # unless it is brief
+        # A node that is creating the cluster looks like this for one round.
+        return Wait([_explain_used(used)] if answers == previous else ())
     if nodes[0] is not own:
         return Wait([f"{nodes[0].address} has yet to create the cluster"])
     return Create(nodes) if answers == previous else Wait()

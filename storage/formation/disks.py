@@ -61,11 +61,7 @@ class Disks:
             if not paths and parent in listed:
                 self._empty.append(parent)
             for path in paths:
-                if found.setdefault(path.name, path).resolve() != path.resolve():
-                    raise RefusedError(
-                        f"{found[path.name]} and {path} are the same device, so one disk has "
-                        "replaced the other; take the older one out"
-                    )
+                found[path.name] = self._choose(found.get(path.name, path), path)
         for path in found.values():
             self._link(path)
 
@@ -101,6 +97,19 @@ class Disks:
             folder.chmod(0o711)
         self._link(home)
         return True
+
+    def _choose(self, first: Path, second: Path) -> Path:
+        """Return the one of two folders of the same name that holds the device."""
+        if first.resolve() == second.resolve():
+            return first
+        for empty, other in ((first, second), (second, first)):
+            if not self._disk.entries(empty):  # it was prepared while the other was not mounted
+                empty.rmdir()
+                return other
+        raise RefusedError(
+            f"{first} and {second} are the same device, so one disk has replaced the other; take "
+            "the older one out, and keep it until atoll durability succeeds"
+        )
 
     def _link(self, home: Path) -> None:
         link = self._folder.devices / home.name

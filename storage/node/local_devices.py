@@ -238,13 +238,15 @@ class LocalDevices:
             device.replica.is_filled = True
             log.info("device is filled and now votes", device=number)
 
-    async def give_vote(self, number: int, rings: Rings) -> None:
+    async def give_vote(self, number: int, device_id: str, rings: Rings) -> None:
         """Mark a device as filled, and store at once that its earlier disks are superseded.
 
         On cancel: the device may have its vote; the keeper then stores the history later.
         """
         threads = self._world.threads
-        await threads.run(self._folder_of(number).set_filled, self._past.disks.ids(number))
+        await threads.run(
+            self._folder_of(number).set_filled, self._past.disks.ids(number), device_id
+        )
         self._learn_superseded(number)
         with suppress(DiskError):  # the keeper retries, and logs the error
             await self.save_history(rings)

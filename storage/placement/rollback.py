@@ -62,7 +62,8 @@ class CommitHistory:
         if self.disks.is_superseded(number, device_id):
             return (
                 f"{SUPERSEDED}: another disk has since been filled as device {number}, so this one "
-                "is outdated (mount the newer disk if you still have it)"
+                "is outdated (mount the newer disk if you still have it, and keep this one until "
+                "atoll durability succeeds)"
             )
         known_id, known_commits = self._known.get(number, ("", 0))
         if device_id != known_id:

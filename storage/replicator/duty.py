@@ -179,7 +179,7 @@ class ReplicationDuty:
             self._count("collections_forgotten", await self._forgetting[number].run_once())
         self._report(number, pulled, returned)
         if is_complete and not device.replica.is_filled:
-            await self._node.local.give_vote(number, self._node.follower.rings)
+            await self._node.local.give_vote(number, device.device_id, self._node.follower.rings)
             log.info("device filled", device=number)
 
     async def _drop_former_listings(

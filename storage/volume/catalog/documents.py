@@ -59,10 +59,14 @@ class Documents(Generic[D]):
             cached = self._listed.get(name)
             return cached if cached and cached[1] == etags[name] else await self._read(name)
 
-        listed = await self._objects.listing(self._prefix)
-        etags = {entry.name.removeprefix(self._prefix): entry.etag for entry in listed}
+        etags = await self.etags()
         self._listed = dict(zip(etags, await gather(read, etags), strict=True))
         return [document for document, _ in self._listed.values() if document is not None]
+
+    async def etags(self) -> dict[str, str]:
+        """Return the ETag of each document by its name, without reading any."""
+        listed = await self._objects.listing(self._prefix)
+        return {entry.name.removeprefix(self._prefix): entry.etag for entry in listed}
 
     async def get(self, name: str) -> D | None:
         """Return a document as it is now."""

@@ -14,9 +14,10 @@ import trio
 from atoll.log import get_logger
 from atoll.ticking import rest
 from storage.volume.catalog.register import Attachment
+from storage.volume.errors import DamagedError
 from storage.volume.failures import retried_later
 from storage.volume.remote.protocol import TokenError
-from storage.volume.remote.tokens import Token, Tokens
+from storage.volume.remote.tokens import Tokens
 from storage.volume.volumes import Volumes
 from storage.volume.waiting import gather
 
@@ -35,7 +36,7 @@ class Revocations:
     def __init__(self, volumes: Volumes) -> None:
         self._volumes = volumes
         self._tokens = Tokens(volumes.world, volumes.cluster.registers)
-        self._scanned_tokens: list[Token] = []
+        self._scanned_tokens: dict[str, str] = {}
         self._rescan_at_s = 0.0
         self._pending_keys: set[str] = set()
 
@@ -54,7 +55,7 @@ class Revocations:
                 await self._enforce(key)
                 self._pending_keys.discard(key)
 
-        tokens, now_s = await self._tokens.documents.all(), trio.current_time()
+        tokens, now_s = await self._tokens.documents.etags(), trio.current_time()
         if tokens and (tokens != self._scanned_tokens or now_s >= self._rescan_at_s):
             self._pending_keys.update(await self._volumes.catalog.registers.names())
             self._scanned_tokens, self._rescan_at_s = tokens, now_s + RESCAN_S
@@ -78,12 +79,19 @@ class Revocations:
             await self._enforce(key)
         raise TokenError("the token was revoked during the request")
 
+    async def _is_revoked(self, creator: str) -> bool:
+        try:
+            return await self._tokens.is_revoked(creator)
+        except DamagedError as error:
+            log.warning("a token is damaged; its attachments stay", reason=str(error))
+            return False
+
     async def _enforce(self, key: str) -> None:
         if register := await self._volumes.catalog.registers.get(key):
             revoked = {
                 attachment.token: attachment.name
                 for attachment in register.attachments
-                if attachment.creator and await self._tokens.is_revoked(attachment.creator)
+                if attachment.creator and await self._is_revoked(attachment.creator)
             }
             if revoked:
                 await self._volumes.end_attachments(register, list(revoked))

@@ -90,3 +90,8 @@ async def test_the_disk_with_the_only_copy_is_not_replaced(tmp_path, capsys):
     shutil.rmtree(tmp_path / "a")
     (tmp_path / "unmounted").rename(tmp_path / "a")
     assert await node.start("a") == first
+
+    (tmp_path / "a").rename(tmp_path / "unmounted")
+    assert await node.start("ba") == [None] * 3  # which prepares a folder on the spare disk
+    (tmp_path / "unmounted").rename(tmp_path / "a")
+    assert await node.start("ba") == first

@@ -60,7 +60,7 @@ class Bay:
         self.mount(name)
         with closing(await devices_of(self.data, ONE_OF_SEVERAL)) as devices:
             if fill:
-                await devices.give_vote(0, RINGS)
+                await devices.give_vote(0, devices.by_number[0].device_id, RINGS)
             devices._past.save([0])
             return 0 in devices.by_number
 

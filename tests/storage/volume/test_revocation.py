@@ -154,3 +154,14 @@ async def test_a_new_token_does_not_get_the_export_of_a_revoked_one(autojump_clo
         export = await attach(node, await create_token(node))
         await tokens(node).revoke(NAME)
         assert await attach(node, await create_token(node)) != export
+
+
+async def test_a_damaged_token_does_not_delay_the_revocation_of_another(autojump_clock):
+    async with nodes() as (node,):
+        await attach(node, await create_token(node))
+        await attach(node, await create_token(node, "other"), "other")
+        node.fleet.registers["tokens/other"] = b"?"
+        await tokens(node).revoke(NAME)
+        watch(node)
+        await trio.sleep(BOUND_S)
+        assert await attachment_names(node) == ["other"]
