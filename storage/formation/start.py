@@ -4,40 +4,42 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from ipaddress import ip_address
 from itertools import count
 from pathlib import Path
 
-import click
 import trio
 
-from atoll.config import Config, DeviceSettings, PlacementSettings, ServerSettings
+from atoll import log as logging
+from atoll.config import Config, DeviceSettings, LogSettings, PlacementSettings, ServerSettings
 from atoll.data_folder import DataFolder
 from atoll.errors import OperatorError
 from atoll.supervisor.lock import clear_leftovers
 from atoll.supervisor.start import take_lock
+from atoll.supervisor.supervise import NAME
 from atoll.world import World
 from atoll.world.own_address import is_own, resolve
 from storage.formation.forming import PAUSE_S, REPEAT_S, Formation
 from storage.formation.member import secret_in
 from storage.formation.settings import FormationSettings, parse_nodes
 from storage.node.endpoints import host_of
-from storage.node.running import keep_quiet
 from storage.placement.node_file import read_node
+
+log = logging.get_logger()
 
 
 def form(config: Config, data: Path, world: World) -> None:
     """Wait until a data folder is a member of its cluster; raises OperatorError."""
     os.umask(0o077)
-    keep_quiet(world)
+    logging.configure(config[LogSettings], NAME, world.clock)
     stored = read_node(world.disk, data).address
     nodes = {*parse_nodes(config[FormationSettings].nodes), stored} - {""}
     folder, server = DataFolder(data), config[ServerSettings]
     lock = take_lock(folder, world)
     try:
         trio.run(clear_leftovers, folder.role_locks, world.clock, server.stop_deadline_s)
-        address = find_own(sorted(nodes), server.listen, stored)
+        address = find_own(sorted(nodes), server.listen, _tell, stored)
         if stored not in ("", address):
             raise OperatorError(
                 f"this machine is {address}, but {data} belongs to {stored}; mount each node's own "
@@ -48,7 +50,9 @@ def form(config: Config, data: Path, world: World) -> None:
         lock.release()
 
 
-def find_own(nodes: Sequence[str], listen: str, stored: str = "") -> str:
+def find_own(
+    nodes: Sequence[str], listen: str, tell: Callable[[str], None], stored: str = ""
+) -> str:
     """Return this machine's entry in a list, once its name resolves to it. Blocks.
 
     The host name counts first, because DNS may still give this machine's address for another node.
@@ -66,7 +70,7 @@ def find_own(nodes: Sequence[str], listen: str, stored: str = "") -> str:
         if stored in own or len(own) == 1:
             break
         if not attempt % int(REPEAT_S / PAUSE_S):
-            _tell(
+            tell(
                 f"waiting: {'each' if own else 'none'} of these names resolves to a network "
                 f"address of this machine: {', '.join(map(host_of, own or named or nodes))}; "
                 "check DNS and /etc/hosts"
@@ -94,4 +98,5 @@ def check_settings(config: Config) -> None:
 
 
 def _tell(message: str) -> None:
-    click.echo(f"atoll: {message}", err=True)
+    write = log.warning if message.startswith(("waiting:", "warning:")) else log.info
+    write("cluster formation", status=message.removeprefix("warning: "))

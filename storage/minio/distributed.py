@@ -15,6 +15,7 @@ from atoll.data_folder import refuse_minio_data
 from atoll.errors import OperatorError
 from storage.data_folder import StorageFolder
 from storage.formation.settings import expand, parse_nodes
+from storage.minio.environment import warn
 from storage.minio.volumes import SUBFOLDER, refuse_unlisted_store, warn_unless_persistent
 
 
@@ -33,7 +34,7 @@ def describe(urls: Sequence[str], listen: str, *, has_tls: bool) -> tuple[Path, 
     if any(others != own for others in volumes.values()):
         from storage.formation.start import find_own  # slow to import, and rarely needed
 
-        own = volumes[find_own(sorted(volumes), listen)]
+        own = volumes[find_own(sorted(volumes), listen, warn)]
     for volume in own:
         refuse_minio_data(volume)
     refuse_unlisted_store(own, os.environ)
