@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import ctypes
 import os
+import re
 import struct
 from contextlib import suppress
 from pathlib import Path
@@ -18,6 +19,7 @@ _PIDFD_OPEN: Final = 434
 _SCHED_SETATTR: Final = {"x86_64": 314, "aarch64": 274}
 _SCHED_ATTR: Final = struct.Struct("IIQiIQQQ")
 _BATCH_SLICE_NS: Final = 20_000_000
+_PR_SET_IO_FLUSHER: Final = 57
 _MFD_CLOEXEC: Final = 1
 _RWF_NOWAIT: Final = 8
 _AT_FDCWD: Final = -100
@@ -60,6 +62,22 @@ def schedule_as_batch() -> None:
     if number is not None and os.sched_getscheduler(0) == os.SCHED_OTHER:
         fields = _SCHED_ATTR.size, os.SCHED_BATCH, 0, os.nice(0), 0, _BATCH_SLICE_NS, 0, 0
         _LIBC.syscall(ctypes.c_long(number), 0, _SCHED_ATTR.pack(*fields), 0)
+
+
+def set_io_flusher() -> None:
+    """Declare that writeback waits for this thread, and the threads and programs that it starts.
+
+    Their allocations then never wait for writeback, which would be a deadlock.
+
+    Raises:
+        OSError: this needs Linux 5.6 and `CAP_SYS_RESOURCE`.
+    """
+    _checked(_LIBC.prctl(_PR_SET_IO_FLUSHER, *map(ctypes.c_ulong, (1, 0, 0, 0))))
+
+
+def kernel_version() -> tuple[int, ...]:
+    """Return the major and minor version of the running kernel."""
+    return tuple(map(int, re.findall(r"\d+", os.uname().release)[:2]))
 
 
 def set_nice(nice: int) -> None:

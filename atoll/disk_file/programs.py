@@ -18,20 +18,14 @@ POLL_S: Final = 0.02
 _NODE: Final = "disk"
 
 
-def exported_node(source: Json | str, *, is_read_only: bool) -> Json:
-    """Return the block node that the daemon exports, on a source that is described or named.
-
-    It accepts requests of any alignment, and `blockdev-reopen` can replace its source.
-    """
-    options = {"read-only": is_read_only, "discard": "unmap"}
-    return {"driver": "raw", "node-name": _NODE, "file": source, **options}
-
-
 def daemon_command(source: Json, socket: str, *, is_read_only: bool) -> list[str]:
     """Return the command that exports a block node on a socket. Any user can read a command."""
+    # The raw driver accepts requests of any alignment.
+    node = {"driver": "raw", "node-name": _NODE, "file": source}
+    options = {"read-only": is_read_only, "discard": "unmap"}
     export = {"type": "nbd", "id": _NODE, "node-name": _NODE, "name": ""}
     return [
-        *(DAEMON, "--blockdev", json.dumps(exported_node(source, is_read_only=is_read_only))),
+        *(DAEMON, "--blockdev", json.dumps(node | options)),
         *("--nbd-server", json.dumps({"addr": {"type": "unix", "path": socket}})),
         *("--export", json.dumps(export | {"writable": not is_read_only})),
     ]

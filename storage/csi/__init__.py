@@ -1,7 +1,8 @@
 """The CSI driver, a client of the remote volume API; see docs/how-to/kubernetes.md.
 
-    mount → loop device → nbdfuse → qemu-storage-daemon → relay → any node, by NBD with TLS
+    mount → the kernel's NBD client → bridge → any node, by NBD with TLS
+    mount → loop device → nbdfuse   → bridge → likewise, where the kernel has no NBD
 
 The controller and node services keep no state. The *connector*, a process of its own, owns the
-chain from the loop device on, so that they can restart while volumes are in use.
+devices and runs their bridges, so that the services can restart without pausing I/O.
 """

@@ -83,12 +83,22 @@ def node(socket: Path, name: str, register: Path | None, state: Path) -> None:
 @remote_options
 @_state_option
 def connector(state: Path, **remote: Any) -> None:
-    """Connect this node's block devices to the cluster. Their I/O fails when it stops."""
+    """Connect this node's block devices to the cluster. All of their I/O passes through it."""
 
     async def start(world: World, nursery: trio.Nursery) -> None:
+        from atoll.linux import set_io_flusher
+        from atoll.log import get_logger
         from storage.csi.connector import Connector
 
-        nursery.start_soon(Connector(world, _client(world, **remote), state, nursery).run)
+        client = _client(world, **remote)
+        try:
+            set_io_flusher()  # before any thread or program starts, so that they inherit it
+        except OSError as error:
+            get_logger().warning(
+                "cannot set PR_SET_IO_FLUSHER; I/O may deadlock when memory is short",
+                reason=str(error),
+            )
+        nursery.start_soon(Connector(world, client, state, nursery).run)
 
     _run(start)
 

@@ -6,7 +6,6 @@ from collections.abc import Mapping
 from typing import Final
 
 from atoll.errors import OperatorError
-from atoll.qmp import QmpError
 from storage.volume import errors
 from storage.volume.remote.protocol import ForbiddenError, TokenError
 
@@ -31,7 +30,6 @@ _CODES: Final[Mapping[type[Exception], str]] = {
     errors.DamagedError: "DATA_LOSS",
     errors.UnreachableError: "UNAVAILABLE",
     OperatorError: "FAILED_PRECONDITION",
-    QmpError: "UNAVAILABLE",
     OSError: "INTERNAL",
 }
 EXPECTED: Final[tuple[type[Exception], ...]] = (CsiError, *_CODES)

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import fcntl
-import os
-import re
 import struct
 from pathlib import Path
 from typing import Final
 
 import trio
 
+from atoll.linux import kernel_version
 from storage.csi import mounts
 from storage.csi.errors import CsiError
 
@@ -23,7 +22,7 @@ _RESIZE_KERNEL_MIN: Final = (5, 8)
 
 
 async def attach(file: Path, size_bytes: int, *, is_read_only: bool) -> str:
-    """Return a new device for a file."""
+    """Return a new device for a file. With a size of 0, it covers the whole file."""
     flags = ["--direct-io=on", f"--sizelimit={size_bytes}", *(["--read-only"] * is_read_only)]
     return await mounts.run("losetup", "--find", "--show", *flags, file)
 
@@ -44,7 +43,7 @@ async def resize(device: str, size_bytes: int) -> None:
             fcntl.ioctl(file, _SET_STATUS, status)
 
     message = f"this kernel cannot resize {device} while it is in use; recreate its pod"
-    if tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) < _RESIZE_KERNEL_MIN:
+    if kernel_version() < _RESIZE_KERNEL_MIN:
         raise CsiError("FAILED_PRECONDITION", message)
     try:
         with trio.fail_after(mounts.DEADLINE_S):

@@ -1,4 +1,4 @@
-"""A client of exports on this machine, for commands: one request after the other."""
+"""An NBD client: the negotiation, and for commands, one request after the other."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ import trio
 from typing_extensions import Buffer
 
 from atoll.world import Network, Stream
+from atoll.world.tls import TlsContext, secure
 from storage.volume.export import Extent
 from storage.volume.nbd.wire import (
     ALLOCATION,
@@ -21,10 +22,12 @@ from storage.volume.nbd.wire import (
     OPTION_MAGIC,
     REQUEST,
     REQUEST_MAGIC,
+    SIMPLE_REPLY,
     Answer,
     Chunk,
     Command,
     Handshake,
+    Info,
     Option,
 )
 
@@ -32,7 +35,6 @@ SILENCE_S_MAX: Final = 660.0
 """Longer than the server waits for its devices, so that it can tell its reason first."""
 _OPTION_REPLY: Final = struct.Struct(">QIII")
 _CHUNK: Final = struct.Struct(">IHHQI")
-_SIMPLE_REPLY: Final = struct.Struct(">IIQ")
 
 
 class ExportError(Exception):
@@ -49,6 +51,10 @@ def _waiting() -> Iterator[None]:
         raise ExportError(f"the server was silent for {SILENCE_S_MAX:g} s") from error
     except ConnectionError as error:
         raise ExportError(f"nobody serves volumes: {error}") from error
+
+
+def _encode_name(export: str) -> bytes:
+    return struct.pack(">I", len(export)) + export.encode()
 
 
 class ExportClient:
@@ -76,25 +82,43 @@ class ExportClient:
         del self._data[:size_bytes]
         return taken
 
+    async def greet(self) -> None:
+        """Wait for the server's greeting, and answer it."""
+        await self._take(len(GREETING) + 2)
+        await self._send(struct.pack(">I", Handshake.FIXED_NEWSTYLE | Handshake.NO_ZEROES))
+
+    async def start_tls(self, tls: TlsContext, hostname: str) -> Stream:
+        """Continue with TLS, and return the encrypted stream."""
+        await self._negotiate(Option.STARTTLS, b"")
+        if self._data:
+            raise ExportError("the server sent plain text after it agreed to TLS")
+        self._stream = await secure(self._stream, tls, hostname=hostname)
+        return self._stream
+
+    async def go(self, export: str) -> int:
+        """End the negotiation by opening an export, and return its size in bytes."""
+        for reply in await self._negotiate(Option.GO, _encode_name(export) + bytes(2)):
+            if reply.startswith(struct.pack(">H", Info.EXPORT)):
+                return int.from_bytes(reply[2:10], "big")
+        raise ExportError("the server did not report the export's size")
+
     async def choose(self, export: str) -> None:
         """Negotiate structured replies, status and the export."""
-        await self._take(len(GREETING) + 2)
-        flags = Handshake.FIXED_NEWSTYLE | Handshake.NO_ZEROES
-        await self._send(struct.pack(">I", flags))
-        name = struct.pack(">I", len(export)) + export.encode()
+        await self.greet()
         status = struct.pack(">II", 1, len(ALLOCATION)) + ALLOCATION
-        await self._ask(Option.STRUCTURED_REPLY, b"")
-        await self._ask(Option.SET_META_CONTEXT, name + status)
-        await self._ask(Option.GO, name + bytes(2))
+        await self._negotiate(Option.STRUCTURED_REPLY, b"")
+        await self._negotiate(Option.SET_META_CONTEXT, _encode_name(export) + status)
+        await self.go(export)
 
-    async def _ask(self, option: Option, data: bytes) -> None:
+    async def _negotiate(self, option: Option, data: bytes) -> list[bytearray]:
         await self._send(OPTION.pack(OPTION_MAGIC, option, len(data)) + data)
-        kind = 0
+        kind, replies = 0, []
         while kind != Answer.ACK:
             _, _, kind, length = _OPTION_REPLY.unpack(await self._take(_OPTION_REPLY.size))
-            told = await self._take(length)
+            replies.append(await self._take(length))
             if kind >= Answer.ERR_UNSUP:
-                raise ExportError(told.decode(errors="replace"))
+                raise ExportError(replies[-1].decode(errors="replace"))
+        return replies
 
     async def _do(self, command: Command, offset: int = 0, length: int = 0) -> None:
         await self._send(REQUEST.pack(REQUEST_MAGIC, 0, command, 0, offset, length))
@@ -140,11 +164,11 @@ class ExportClient:
 
     async def _finish(self) -> None:
         """Wait for the end of a command that returns nothing."""
-        head = await self._take(_SIMPLE_REPLY.size)
+        head = await self._take(SIMPLE_REPLY.size)
         if int.from_bytes(head[:4], "big") == CHUNK_MAGIC:  # it failed, and the server says why
             self._data[:0] = head
             await self._chunk()
-        elif code := _SIMPLE_REPLY.unpack(head)[1]:
+        elif code := SIMPLE_REPLY.unpack(head)[1]:
             raise ExportError(f"the server answers with error {code}")
 
 

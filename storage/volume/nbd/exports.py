@@ -36,6 +36,7 @@ from storage.volume.front.failover import FailoverConnection
 from storage.volume.model import DEFAULT_POOL, NAME
 from storage.volume.nbd.grants import fingerprint
 from storage.volume.nbd.rounds import Rounds
+from storage.volume.nbd.wire import NO_EXPORT
 from storage.volume.volumes import Volumes
 from storage.volume.waiting import Signal
 
@@ -224,7 +225,7 @@ class Exports:
             else:
                 export = Attached(register, attachment, route, volumes.owner, counters)
         else:
-            raise EndedError("there is no such volume, or it is not attached so on this node")
+            raise EndedError(NO_EXPORT)
         for old in self._clients:
             if old.uses == uses and old.has_left():
                 old.disconnect()

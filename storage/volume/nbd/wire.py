@@ -13,14 +13,16 @@ REQUEST_MAGIC: Final = 0x25609513
 OPTION: Final = struct.Struct(">QII")  # magic, option, length
 REQUEST: Final = struct.Struct(">IHHQQI")  # magic, flags, command, cookie, offset, length
 _OPTION_REPLY: Final = struct.Struct(">QIII")  # magic, option, type, length
-_SIMPLE_REPLY: Final = struct.Struct(">IIQ")  # magic, error, cookie
+SIMPLE_REPLY: Final = struct.Struct(">IIQ")  # magic, error, cookie
 _CHUNK: Final = struct.Struct(">IHHQI")  # magic, flags, type, cookie, length
 _OPTION_REPLY_MAGIC: Final = 0x3E889045565A9
-_SIMPLE_REPLY_MAGIC: Final = 0x67446698
+SIMPLE_REPLY_MAGIC: Final = 0x67446698
 CHUNK_MAGIC: Final = 0x668E33EF
 _DONE: Final = 1
 _ERROR_BIT: Final = 1 << 31
 
+NO_EXPORT: Final = "there is no such volume, or it is not attached so on this node"
+"""The CSI driver compares this text, because temporary failures have the same error code."""
 ALLOCATION: Final = b"base:allocation"
 ALLOCATION_ID: Final = 1
 DIRTY_BITMAP: Final = b"qemu:dirty-bitmap:"
@@ -156,7 +158,7 @@ def option_reply(option: int, answer: Answer, data: bytes = b"") -> bytes:
 
 def simple_reply(cookie: int, error: int = 0) -> bytes:
     """Return the reply to a command that returns nothing."""
-    return _SIMPLE_REPLY.pack(_SIMPLE_REPLY_MAGIC, error, cookie)
+    return SIMPLE_REPLY.pack(SIMPLE_REPLY_MAGIC, error, cookie)
 
 
 def chunk_head(cookie: int, kind: Chunk, length: int, *, is_last: bool = True) -> bytes:

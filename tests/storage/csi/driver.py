@@ -16,6 +16,8 @@ PROGRAMS = (ROOT / "build/kubernetes").resolve()
 MIB = 2**20
 BLOCK = {"block": {}, "access_mode": {"value": 1}}
 FILES = {"mount": {}, "access_mode": {"value": 1}}
+WITHOUT_NBD = [*ATOLL[:2], f"import storage.csi.kernel as k; k.KERNEL_MIN = (999, 0); {ATOLL[2]}"]
+"""Runs Atoll so that it uses the fallback, whatever this machine's kernel has."""
 needs_programs = pytest.mark.skipif(
     not (PROGRAMS / "bin/csi-sanity").exists(), reason="Kubernetes is not installed"
 )
@@ -51,14 +53,16 @@ def running_store(folder, *flags):
 class Process:
     """A process of the driver."""
 
-    def __init__(self, socket, *arguments):
+    def __init__(self, socket, *arguments, program=ATOLL):
+        self.program = program
         self.socket, self._arguments = Path(socket), arguments
         self.start()
 
     def start(self):
         self.socket.unlink(missing_ok=True)
-        self._process = subprocess.Popen([*ATOLL, "csi", *self._arguments])
-        wait_for(self.socket.exists)
+        self._process = subprocess.Popen([*self.program, "csi", *self._arguments])
+        self.pid = self._process.pid
+        wait_for(self.socket.exists, 180)
 
     def kill(self):
         self._process.kill()
@@ -75,10 +79,12 @@ class Process:
 class Host:
     """A node of Kubernetes."""
 
-    def __init__(self, name, controller, remote):
+    def __init__(self, name, controller, remote, connector=WITHOUT_NBD):
         self.folder, self.controller = Path("/run", name), controller
         state, socket = f"--state={self.folder}", self.folder / "csi.sock"
-        self.connector = Process(self.folder / "connector-v1.sock", "connector", state, *remote)
+        self.connector = Process(
+            self.folder / "connector-v1.sock", "connector", state, *remote, program=connector
+        )
         self.node = Process(socket, "node", state, f"--socket={socket}", f"--name={name}")
         self.id = self.node("NodeGetInfo").node_id
 
@@ -105,18 +111,23 @@ class Host:
         more |= {"capacity_range": {"required_bytes": size_bytes}, "volume_capabilities": [FILES]}
         self.controller("CreateVolume", name=name, **more)
 
+    def expand(self, name, size_bytes):
+        fields = {"volume_id": name, "capacity_range": {"required_bytes": size_bytes}}
+        self.controller("ControllerExpandVolume", **fields)
+        self.node("NodeExpandVolume", volume_path=self._paths(name)[1], **fields)
+
     def usage(self, name):
         path = self._paths(name)[1]
         return self.node("NodeGetVolumeStats", volume_id=name, volume_path=path).usage[0]
 
 
 @contextmanager
-def running_driver(folder, ports, count):
+def running_driver(folder, ports, count, connector=WITHOUT_NBD, address="127.0.0.1"):
     """Yield some hosts with one controller."""
-    endpoints = ",".join(f"http://127.0.0.1:{port}" for port in ports)
+    endpoints = ",".join(f"http://{address}:{port}" for port in ports)
     remote = (f"--endpoint={endpoints}", f"--token-file={folder}/token")
     controller = Process("/run/csi.sock", "controller", "--socket=/run/csi.sock", *remote)
-    hosts = [Host(f"host{number}", controller, remote) for number in range(count)]
+    hosts = [Host(f"host{number}", controller, remote, connector) for number in range(count)]
     try:
         yield hosts
     finally:

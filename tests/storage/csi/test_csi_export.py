@@ -4,7 +4,7 @@ import pytest
 import trio
 
 from atoll.disk_file.programs import daemon_command, start_program
-from storage.csi.export import scratch_device
+from storage.csi.fallback import scratch_device
 from tests.storage.csi.driver import MIB
 
 pytestmark = pytest.mark.sandbox
