@@ -107,9 +107,23 @@ async def ensure_file_system(
 
 
 async def grow(path: Path) -> None:
-    """Have the file system that is mounted at a path fill its device, if it is writable."""
-    if (mount := find(path)) and not mount.is_read_only and not mount.is_block:
-        if mount.fs_type == "xfs":
+    """Extend the file system at a path, if it is writable and its device has become larger."""
+    mount = find(path)
+    if mount is None or mount.is_read_only or mount.is_block:
+        return
+    if mount.fs_type == "xfs":
+        report = await run("xfs_io", "-r", "-c", "statfs", path)
+        if _is_smaller(mount.device, report, "geom.bsize =", "geom.datablocks ="):
             await run("xfs_growfs", "-d", path)
-        else:
+    else:
+        report = await run("env", "LC_ALL=C", "dumpe2fs", "-h", mount.device)
+        if _is_smaller(mount.device, report, "Block size:", "Block count:"):
             await run("resize2fs", mount.device)
+
+
+def _is_smaller(device: str, report: str, size_label: str, count_label: str) -> bool:
+    """Return whether a device has more blocks than a report on its file system gives."""
+    numbers = dict(re.findall(r"^(.+?) +(\d+)$", report, re.MULTILINE))
+    if size_label not in numbers or count_label not in numbers:
+        raise CsiError("INTERNAL", f"cannot read the size of the file system on {device}")
+    return int(numbers[count_label]) < size_of(device) // int(numbers[size_label])

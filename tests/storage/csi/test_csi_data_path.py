@@ -1,6 +1,7 @@
 """What a pod writes is what the volume stores, or else the volume is refused."""
 
 import os
+import shutil
 import subprocess
 from hashlib import sha256
 from pathlib import Path
@@ -86,6 +87,28 @@ def test_no_command_line_shows_the_secret_export_name(host, store):
     assert attachment.export.rpartition(":")[2] not in commands
 
 
+@pytest.mark.parametrize(("fs_type", "program"), [("ext4", "resize2fs"), ("xfs", "xfs_growfs")])
+def test_a_file_system_grows_only_with_its_volume(host, tmp_path, monkeypatch, fs_type, program):
+    if not shutil.which(program):
+        pytest.skip(f"{program} is not installed")
+    (tmp_path / program).write_text(f"#!/bin/sh\ntouch {tmp_path}/called\n")
+    (tmp_path / program).chmod(0o755)
+    with monkeypatch.context() as patch:
+        patch.setenv("PATH", str(tmp_path), prepend=":")
+        host.node.stop()
+        host.node.start()
+    host.create(fs_type)
+    try:
+        for _ in range(2):
+            host.mount(fs_type, FILES | {"mount": {"fs_type": fs_type}})
+        assert not (tmp_path / "called").exists()
+        host.expand(fs_type, 400 * MIB)
+        assert (tmp_path / "called").exists()
+    finally:
+        (tmp_path / program).unlink()
+        host.unmount(fs_type)
+
+
 def test_a_failed_stage_leaves_nothing(host):
     host.create("refused", 16 * MIB)
     with pytest.raises(grpc.RpcError, match="mount failed"):
@@ -101,9 +124,7 @@ def test_a_device_grows_under_writes_and_discards_exactly(host, store, tmp_path)
     path = host.mount("grown", BLOCK)
     with subprocess.Popen(blocks.command(path, "--rate=8m"), stdout=subprocess.DEVNULL) as writer:
         for size_bytes in (20 * MIB, 24 * MIB):
-            fields = {"volume_id": "grown", "capacity_range": {"required_bytes": size_bytes}}
-            host.controller("ControllerExpandVolume", **fields)
-            host.node("NodeExpandVolume", volume_path=str(path), **fields)
+            host.expand("grown", size_bytes)
             assert host.usage("grown").total == size_bytes
         assert writer.poll() is None
     assert writer.returncode == 0
