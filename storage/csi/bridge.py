@@ -107,7 +107,7 @@ class Bridge:
                         await device.send(replies)
                         self._answered.notify()
                 reason = "it closed the connection"
-            except OSError as error:
+            except (OSError, trio.ClosedResourceError) as error:
                 reason = str(error)
             finally:
                 await self._disconnect(reason)
@@ -118,7 +118,7 @@ class Bridge:
             while True:
                 await self._requested.until(lambda: bool(self._in_flight.unsent))
                 await server.send(self._in_flight.take_unsent())
-        except OSError as error:
+        except (OSError, trio.ClosedResourceError) as error:
             await self._disconnect(str(error))
 
     async def _detect_hang(self) -> None:

@@ -8,7 +8,6 @@ in the volume's folder, where the next connector finds it.
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
@@ -44,7 +43,7 @@ class Device(ABC):
         self._folder = folder
         self._name = name
         self._ended = trio.Event()
-        self._stop: Callable[[], None] = lambda: None
+        self._scope = trio.CancelScope()
 
     @property
     def is_usable(self) -> bool:
@@ -67,7 +66,7 @@ class Device(ABC):
         is_started = False
         try:
             async with together() as nursery:
-                self._stop = nursery.cancel_scope.cancel
+                self._scope = nursery.cancel_scope
                 await self._start(nursery)
                 is_started = True
                 task_status.started()
@@ -82,9 +81,17 @@ class Device(ABC):
 
     async def resize(self, size_bytes: int) -> None:
         """Extend the device while it is in use. On cancel: it may still grow."""
-        if mounts.size_of(self.path) < size_bytes:
-            await self.bridge.reach(size_bytes)
-            await self._set_size(size_bytes)
+        if mounts.size_of(self.path) >= size_bytes:
+            return
+        await self.bridge.reach(size_bytes)
+        # The kernel waits for the requests in flight, and accepts no new socket meanwhile. So a
+        # connector that is being stopped must answer them first.
+        self._scope.shield = True
+        try:
+            with trio.CancelScope(shield=True):
+                await self._set_size(size_bytes)
+        finally:
+            self._scope.shield = False
 
     async def close(self) -> None:
         """Free the device. Raises CsiError while it is open, because it may have unwritten data."""
@@ -96,7 +103,7 @@ class Device(ABC):
                 message = f"the device of {self._folder.name} is still open or mounted"
                 raise CsiError("FAILED_PRECONDITION", message)
             await trio.sleep(RETRY_S)
-        self._stop()
+        self._scope.cancel()
         await self._ended.wait()
 
     @abstractmethod
@@ -104,7 +111,8 @@ class Device(ABC):
         """Set `path`, and start the tasks that serve the device."""
 
     @abstractmethod
-    async def _set_size(self, size_bytes: int) -> None: ...
+    async def _set_size(self, size_bytes: int) -> None:
+        """Tell the kernel the new size, within a deadline."""
 
     @abstractmethod
     async def _release(self) -> None:
