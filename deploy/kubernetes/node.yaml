@@ -19,6 +19,7 @@ spec:
             - --socket=/var/lib/kubelet/plugins/csi.atoll.internal/csi.sock
             - --register=/var/lib/kubelet/plugins_registry/csi.atoll.internal.sock
           env: [{name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}]
+          resources: {requests: {cpu: 50m, memory: 128Mi}}
           securityContext: {privileged: true}
           volumeMounts:
             - {name: kubelet, mountPath: /var/lib/kubelet, mountPropagation: Bidirectional}
@@ -33,7 +34,7 @@ apiVersion: apps/v1
 kind: DaemonSet
 metadata: {name: connector}
 spec:
-  # All I/O of a node's volumes passes through this pod. Drain the node before you delete it.
+  # Mounts outlive this pod only on nodes whose kernel has NBD. If all have, use RollingUpdate.
   updateStrategy: {type: OnDelete}
   selector: {matchLabels: {app: atoll-csi-connector}}
   template:
@@ -51,12 +52,16 @@ spec:
           env:
             - {name: ATOLL_VOLUME_ENDPOINT, valueFrom: {secretKeyRef: {name: atoll, key: endpoint}}}
             - {name: SSL_CERT_FILE, value: /etc/atoll/authority.pem} # optional
+          # No limits: writeback waits for this container, so it must not be throttled or killed.
+          resources: {requests: {cpu: 500m, memory: 256Mi}}
           securityContext: {privileged: true}
           volumeMounts:
             - {name: devices, mountPath: /dev}
             - {name: state, mountPath: /run/atoll-csi}
             - {name: secret, mountPath: /etc/atoll}
+            - {name: modules, mountPath: /lib/modules, readOnly: true}
       volumes:
         - {name: devices, hostPath: {path: /dev}}
         - {name: state, hostPath: {path: /run/atoll-csi, type: DirectoryOrCreate}}
         - {name: secret, secret: {secretName: atoll}}
+        - {name: modules, hostPath: {path: /lib/modules}} # to load nbd

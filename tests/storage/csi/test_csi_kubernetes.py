@@ -38,6 +38,8 @@ def without_images(resource):
         container = pod["containers"][0] | {"image": IMAGE}
         pod |= {"containers": [container], "hostNetwork": True}
         container["env"].append({"name": "PATH", "value": f"{sys.prefix}/bin:/usr/sbin:/usr/bin"})
+        for entries in (pod["volumes"], container["volumeMounts"]):  # /usr is read-only there
+            entries[:] = [entry for entry in entries if entry["name"] != "modules"]
         for number, path in enumerate({"/usr", str(ROOT), sys.prefix, sys.base_prefix}):
             name = f"host{number}"
             pod["volumes"].append({"name": name, "hostPath": {"path": path}})
