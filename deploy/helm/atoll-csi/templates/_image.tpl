@@ -1,0 +1,3 @@
+{{- define "atoll-csi.image" -}}
+{{ printf "%s:%v" .Values.image.repository .Values.image.tag | quote }}
+{{- end }}
