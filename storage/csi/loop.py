@@ -23,6 +23,8 @@ _RESIZE_KERNEL_MIN: Final = (5, 8)
 
 async def attach(file: Path, size_bytes: int, *, is_read_only: bool) -> str:
     """Return a new device for a file. With a size of 0, it covers the whole file."""
+    # Kernels such as 6.1 use the cached size, which is 0 for a FUSE file that was just mounted.
+    await mounts.run("stat", "--cached=never", file)
     flags = ["--direct-io=on", f"--sizelimit={size_bytes}", *(["--read-only"] * is_read_only)]
     return await mounts.run("losetup", "--find", "--show", *flags, file)
 
