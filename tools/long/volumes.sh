@@ -12,7 +12,7 @@ packages="nbdkit python3-libnbd qemu-system-x86 cpio kmod"
 # shellcheck disable=SC2086 # a list of words
 dpkg -s $packages >/dev/null 2>&1 || apt_install $packages
 target=$PWD/build/kernel
-stamp=version-2 # raise it when the content changes
+stamp=version-3 # raise it when the content changes
 [ ! -e "$target/$stamp" ] || exit 0
 
 work=$(mktemp -d "${TMPDIR:-/tmp}/kernel.XXXXXX")
@@ -37,7 +37,7 @@ unpack linux "$image"
 unpack made busybox-static nbd-client libnl-3-200 libnl-genl-3-200 nfs-kernel-server libtirpc3 libwrap0
 depmod --basedir linux "$release"
 modprobe --dirname linux --set-version "$release" --show-depends --all \
-    virtio_pci virtio_blk virtio_net 9pnet_virtio 9p nbd ext4 nfsd nfsv4 |
+    virtio_pci virtio_blk virtio_net 9pnet_virtio 9p nbd ext4 xfs loop fuse nfsd nfsv4 |
     awk '$1 == "insmod" && !seen[$2]++ { print $2, "initrd/modules/" 100 + NR ".ko" }' | xargs -n 2 cp
 
 cp made/bin/busybox initrd/

@@ -38,8 +38,8 @@ def host(store):
 def exported(store, name, folder):
     """Return a volume's image, which the store writes without NBD, FUSE or a loop device."""
     Store(store).drop_caches()
-    volume(store, "--pool", "k8s", "export", name, str(folder / "image"))
-    return folder / "image"
+    volume(store, "--pool", "k8s", "export", name, str(image := folder / f"{name}.raw"))
+    return image
 
 
 def test_a_raw_device_stores_every_block(host, store, tmp_path):

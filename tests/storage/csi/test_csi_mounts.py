@@ -1,5 +1,6 @@
 """The driver with a real store, loop devices and mounts."""
 
+import json
 import os
 import random
 import re
@@ -8,7 +9,11 @@ from pathlib import Path
 
 import grpc
 import pytest
+import trio
 
+from atoll.releases import RELEASES
+from atoll.supervisor.answer import ask
+from atoll.world import real_world
 from tests.cloud.running_cloud import wait_for
 from tests.cloud.volume_commands import run, volume
 from tests.conformance.blocks import Blocks
@@ -17,6 +22,8 @@ from tests.storage.csi.driver import (
     FILES,
     MIB,
     PROGRAMS,
+    ROOT,
+    WITHOUT_NBD,
     needs_programs,
     running_driver,
     running_store,
@@ -118,6 +125,29 @@ def test_a_new_pod_gets_a_working_mount_after_the_connector_restarts(hosts, endi
     host.unmount(ending)
     assert [file.read_bytes() for file in host.mount(ending).iterdir()] == [DATA, DATA]
     host.unmount(ending)
+
+
+@pytest.mark.parametrize("ending", ["stop", "kill"])
+def test_volumes_that_0_4_0_has_staged_can_be_unstaged(hosts, ending):
+    host, name = hosts[0], f"released-{ending}"
+    host.create(name, 16 * MIB)
+    write(host.mount(name) / "file")
+    host.unmount(name)
+    host.connector.stop()
+    host.connector.program = [f"{ROOT}/build/{RELEASES['0.4.0']}/.venv/bin/atoll"]
+    host.connector.start()
+    host.connector.program = WITHOUT_NBD
+    fields = {"volume_id": name, "node_id": host.id, "volume_capability": FILES}
+    host.controller("ControllerPublishVolume", **fields)
+    request = json.dumps(["connect", name, host.id, False])  # as its node service sends it
+    device = trio.run(ask, real_world().network, host.connector.socket, request)["result"]
+    run("mount", "-o", "ro", device, f"{host.folder}/{name} staged")
+    getattr(host.connector, ending)()
+    host.connector.start()
+    host.unmount(name)
+    assert not Path("/sys/block", Path(device).name, "loop").exists()
+    assert (host.mount(name) / "file").read_bytes() == DATA
+    host.unmount(name)
 
 
 def test_a_volume_moves_and_its_old_node_is_fenced(hosts):
