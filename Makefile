@@ -138,7 +138,7 @@ site: .venv/installed-check
 # A comparison with a release compiles nothing by itself: two builds would take twenty minutes.
 BENCH_INPUTS := .venv/compiled .venv-clients/installed build/tiny.qcow2
 bench: .venv/installed-test $(if $(findstring --against,$(ARGS)),,$(BENCH_INPUTS))
-	@tools/programs.sh wrk fio qemu-nbd=qemu-utils
+	@tools/programs.sh wrk fio qemu-nbd=qemu-utils nbdfuse=libnbd-bin
 	@tools/long/soak.sh
 	$(BIN)/python -m benchmarks $(ARGS)
 

@@ -78,6 +78,7 @@ SUITES = (
     "volume",
     "volume_backups",
     "volume_copies",
+    "volume_csi",
     "volume_encryption",
     "volume_idle",
     "volume_memory",

@@ -188,7 +188,9 @@ def fio(uri: str, *flags: str) -> float:
 
 
 def fio_report(uri: str, *flags: str) -> Any:
-    """Run a job; return what fio reports about it."""
-    job = ["fio", "--name=v", "--ioengine=nbd", f"--uri={uri}", "--output-format=json", *flags]
+    """Run a job; return what fio reports about it. The URI may also be the path of a device."""
+    device = ("--ioengine=libaio", "--direct=1", f"--filename={uri}")
+    engine = device if uri.startswith("/") else ("--ioengine=nbd", f"--uri={uri}")
+    job = ["fio", "--name=v", *engine, "--output-format=json", *flags]
     text = subprocess.run(job, check=True, capture_output=True, text=True).stdout
     return json.loads(text[text.index("{") :])["jobs"][0]
