@@ -113,6 +113,7 @@ BANS = (
             "atoll/role.py",
             "compute/driver/qemu/nvram.py",
             "net/agent/tuntap.py",
+            "storage/csi/netlink.py",
             "atoll/roles.py",
             "atoll/supervisor/channel.py",
             "atoll/supervisor/child.py",
