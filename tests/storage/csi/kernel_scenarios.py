@@ -6,6 +6,7 @@ import signal
 import subprocess
 import sys
 import time
+from contextlib import suppress
 from pathlib import Path
 
 import grpc
@@ -33,8 +34,11 @@ def counter(device, file, column):
 
 
 def is_io_flusher(pid):
-    threads = Path(f"/proc/{pid}/task").iterdir()
-    return all(counter(thread, "stat", 8) & PF_MEMALLOC_NOIO for thread in threads)
+    flags = []
+    for file in Path(f"/proc/{pid}/task").glob("*/stat"):
+        with suppress(FileNotFoundError, ProcessLookupError):  # an idle thread has exited
+            flags.append(int(file.read_text().rpartition(")")[2].split()[6]))
+    return flags and all(value & PF_MEMALLOC_NOIO for value in flags)
 
 
 def start_writer(blocks, path, *options):
