@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Awaitable, Callable, Mapping
 
 import trio
@@ -29,15 +30,19 @@ async def poll_ledger(
     def reachable() -> set[int]:
         return {number for number, replica in replicas.items() if replica.is_reachable}
 
+    last_s = math.inf
     while True:
         start_s, read_epoch, devices = trio.current_time(), epoch(), reachable()
         counts = await read()
-        end_s = trio.current_time()
+        end_s, is_urgent = trio.current_time(), bool(counts.short)
+        # One read that stalled must not stop the count, and with it repairs, for many minutes.
+        cost_s, last_s = min(end_s - start_s, last_s), end_s - start_s
         while True:
             await rest(INTERVAL_S_MIN)
-            if counts.short or reachable() != devices:
-                pause_s = PAUSES_URGENT * (end_s - start_s)
+            is_urgent |= reachable() != devices  # a device that is back may be empty
+            if is_urgent:
+                pause_s = PAUSES_URGENT * cost_s
             else:
-                pause_s = max(PAUSES * (end_s - start_s), IDLE_PAUSE_S if is_idle() else 0)
+                pause_s = max(PAUSES * cost_s, IDLE_PAUSE_S if is_idle() else 0)
             if epoch() != read_epoch or trio.current_time() >= end_s + pause_s:
                 break

@@ -52,3 +52,25 @@ async def test_an_idle_node_reads_once_a_minute_until_a_device_fails(autojump_cl
             await trio.sleep(65)
             device.is_reachable = False
     assert starts_s == [0, 63, 70]
+
+
+@pytest.mark.parametrize(
+    ("durations_s", "expected_s"), [([2, 2], [0, 12]), ([1, 100, 1], [0, 7, 137])]
+)
+async def test_neither_a_brief_failure_nor_one_stalled_read_delays_the_count(
+    autojump_clock, durations_s, expected_s
+):
+    device, starts_s = SimpleNamespace(is_reachable=True), []
+
+    async def read():
+        starts_s.append(trio.current_time())
+        if len(starts_s) == len(durations_s):
+            nursery.cancel_scope.cancel()
+        await trio.sleep(durations_s[len(starts_s) - 1])
+        return CopyCounts()
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(poll_ledger, read, {0: device}, lambda: 1)
+        for device.is_reachable in (True, False, True):  # it may have returned empty
+            await trio.sleep(2.75)
+    assert starts_s == expected_s
