@@ -81,16 +81,20 @@ class Bridge:
     async def _answer(self, device: Stream) -> None:
         """Send all replies. Only the device's end cancels this, so none is sent in part."""
         upstream, in_flight = self.upstream, self._in_flight
+        has_timed_out = False
         while True:
             if upstream.is_revoked:
                 await self._requested.until(lambda: in_flight.size_bytes > 0)
             elif server := await upstream.connect():
+                has_timed_out = False
                 await self._use(server, device)
-            if upstream.is_revoked or self._waited_s() > HOST_RECONNECT_S:
+            # Later requests fail too, or an unmount would wait that long for each of its writes.
+            has_timed_out |= self._waited_s() > HOST_RECONNECT_S
+            if upstream.is_revoked or has_timed_out:
                 with suppress(ConnectionError):  # processes that wait for I/O cannot be killed
                     await device.send(in_flight.fail())
                 self._answered.notify()
-            else:
+            if not upstream.is_revoked:
                 await trio.sleep(RETRY_S)
 
     async def _use(self, server: Stream, device: Stream) -> None:

@@ -107,6 +107,21 @@ async def test_how_long_a_write_waits(autojump_clock, delays_s, greets, duration
         nursery.cancel_scope.cancel()
 
 
+async def test_after_an_hour_writes_fail_quickly_until_a_node_returns(autojump_clock):
+    device, far = stream_pair()
+    async with aclosing(device), trio.open_nursery() as nursery:
+        nursery.start_soon(Bridge(nodes := SlowNodes(nursery, [], greets=False)).serve, far)
+        for _ in range(3):
+            await device.send(request(Command.WRITE, 1, 512))
+            assert await device.receive() == simple_reply(1, Errno.EIO)
+        assert trio.current_time() < 3800
+        nodes.delays_s = [9999, 0]  # a failover is hidden again
+        await trio.sleep(100)
+        await device.send(request(Command.WRITE, 1, 512))
+        assert await device.receive() == simple_reply(1)
+        nursery.cancel_scope.cancel()
+
+
 async def test_a_stopping_connector_serves_io_until_a_resize_ends(autojump_clock, monkeypatch):
     class Resizing(LoopDevice):
         async def _start(self, nursery):
