@@ -91,9 +91,8 @@ class Bridge:
             # Later requests fail too, or an unmount would wait that long for each of its writes.
             has_timed_out |= self._waited_s() > HOST_RECONNECT_S
             if upstream.is_revoked or has_timed_out:
-                with suppress(ConnectionError):  # processes that wait for I/O cannot be killed
-                    await device.send(in_flight.fail())
-                self._answered.notify()
+                # Processes that wait for I/O cannot be killed.
+                await self._reply(device, in_flight.fail())
             if not upstream.is_revoked:
                 await trio.sleep(RETRY_S)
 
@@ -108,14 +107,18 @@ class Bridge:
                 while data := await server.receive():
                     self._progress_s, self._stall_s = trio.current_time(), STALL_S
                     if replies := self._in_flight.add_replies(data):
-                        await device.send(replies)
-                        self._answered.notify()
+                        await self._reply(device, replies)
                 reason = "it closed the connection"
             except (OSError, trio.ClosedResourceError) as error:
                 reason = str(error)
             finally:
                 await self._disconnect(reason)
             nursery.cancel_scope.cancel()
+
+    async def _reply(self, device: Stream, replies: bytes | bytearray) -> None:
+        with suppress(ConnectionError):  # `serve` ends when it next reads from the device
+            await device.send(replies)
+        self._answered.notify()
 
     async def _send_requests(self, server: Stream) -> None:
         try:

@@ -122,6 +122,16 @@ async def test_after_an_hour_writes_fail_quickly_until_a_node_returns(autojump_c
         nursery.cancel_scope.cancel()
 
 
+async def test_a_full_bridge_notices_that_its_device_has_closed(autojump_clock, monkeypatch):
+    monkeypatch.setattr("storage.csi.bridge.IN_FLIGHT_BYTES_MAX", 100)
+    device, far = stream_pair()
+    async with aclosing(device):
+        await device.send(request(Command.WRITE, 1, 512))
+    async with trio.open_nursery() as nursery:
+        with trio.fail_after(10):
+            assert not await Bridge(SlowNodes(nursery, [1], greets=True)).serve(far)
+
+
 async def test_a_stopping_connector_serves_io_until_a_resize_ends(autojump_clock, monkeypatch):
     class Resizing(LoopDevice):
         async def _start(self, nursery):
