@@ -109,17 +109,18 @@ class Upstream:
             await self._interrupted.wait()
             self._interrupted = trio.Event()
             try:
-                if not await self._refresh():
-                    self.is_revoked = True
+                is_missing = not await self._refresh()
             except EXPECTED as error:
                 # A revoked token cannot look up the attachments that have ended with it.
-                self.is_revoked |= isinstance(error, TokenError) and self._is_refused
+                is_missing = isinstance(error, TokenError)
                 log.warning("cannot check an attachment", volume=volume, reason=str(error))
+            # A node must confirm it, because the token may be mistyped or for another pool.
+            self.is_revoked |= is_missing and self._is_refused
             await trio.sleep(CHECK_PAUSE_S)
         log.error("attachment was revoked; its I/O fails", volume=volume)
 
     async def _refresh(self) -> bool:
-        """Learn of new nodes, and return whether the attachment exists."""
+        """Learn of new nodes, and return whether the token's pool has the attachment."""
         with suppress(MissingError):
             for attachment in (await self._client.get(self.target.volume)).attachments:
                 if attachment.export == self.target.export:

@@ -3,6 +3,7 @@
 import random
 import ssl
 from contextlib import aclosing, suppress
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 import trio
@@ -16,9 +17,12 @@ from storage.csi.bridge import Bridge
 from storage.csi.fallback import LoopDevice
 from storage.csi.in_flight import InFlight
 from storage.csi.upstream import Target, Upstream
+from storage.volume.errors import MissingError
 from storage.volume.hosting.failover_certificate import authorities_of, issue_chain
 from storage.volume.model import FAILOVER_TLS_NAME
-from storage.volume.nbd.wire import REQUEST, REQUEST_MAGIC, Command, Errno, simple_reply
+from storage.volume.nbd.client import ExportError
+from storage.volume.nbd.wire import NO_EXPORT, REQUEST, REQUEST_MAGIC, Command, Errno, simple_reply
+from storage.volume.remote.protocol import TokenError
 from tests.distinct import distinct_bytes
 
 
@@ -130,6 +134,23 @@ async def test_a_full_bridge_notices_that_its_device_has_closed(autojump_clock, 
     async with trio.open_nursery() as nursery:
         with trio.fail_after(10):
             assert not await Bridge(SlowNodes(nursery, [1], greets=True)).serve(far)
+
+
+@pytest.mark.parametrize(
+    "lookup",
+    [TokenError("revoked"), MissingError("no volume"), Mock(attachments=[])],
+    ids=["revoked token", "another pool", "another pool with that name"],
+)
+async def test_an_attachment_has_ended_only_once_a_node_refuses_it(autojump_clock, lookup):
+    network = Mock(connect=AsyncMock(side_effect=[ConnectionError(), ExportError(NO_EXPORT)]))
+    client = Mock(get=AsyncMock(side_effect=[lookup] * 2))
+    upstream = Upstream(network, client, Target("disk", "", "", ["node"]))
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(upstream.watch)
+        for is_revoked in (False, True):
+            await upstream.connect()
+            await trio.sleep(10)
+            assert upstream.is_revoked == is_revoked
 
 
 async def test_a_stopping_connector_serves_io_until_a_resize_ends(autojump_clock, monkeypatch):
