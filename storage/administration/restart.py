@@ -52,7 +52,7 @@ def restart_cluster(
     if failures and not (force and steps):
         raise OperatorError(f"{'; '.join(failures)}; no node was restarted")
     before = trio.run(_poll_health, world, data, RECOVERING, 0 if force else SETTLE_S)
-    if not force and (obstacles := _obstacles(before, RECOVERING)):
+    if not force and (obstacles := describe_obstacles(before, RECOVERING)):
         raise OperatorError(f"{obstacles}; no node was restarted; repair that, or use --force")
     for failure in failures:
         echo(f"Skipping {failure}")
@@ -109,7 +109,7 @@ async def _await_node(
         await trio.sleep(POLL_S)
     await trio.sleep(2 * POLL_S)  # the other nodes' processes reconnect
     reasons = await _poll_health(world, data, tolerated, deadline - trio.current_time())
-    return _obstacles(reasons, tolerated)
+    return describe_obstacles(reasons, tolerated)
 
 
 async def _is_back(world: World, data: Path, address: str, requested_s: float) -> bool:
@@ -132,12 +132,13 @@ async def _poll_health(
     deadline = trio.current_time() + timeout_s
     while True:
         reasons = await examine(world, data)
-        if not _obstacles(reasons, tolerated) or trio.current_time() >= deadline:
+        if not describe_obstacles(reasons, tolerated) or trio.current_time() >= deadline:
             return reasons
         await trio.sleep(POLL_S)
 
 
-def _obstacles(reasons: list[Reason], tolerated: Collection[str]) -> str:
+def describe_obstacles(reasons: list[Reason], tolerated: Collection[str]) -> str:
+    """Return the findings that forbid restarting another node; empty if there are none."""
     return "; ".join(
         reason.message
         for reason in reasons
