@@ -39,7 +39,7 @@ sandbox_image = "{image}"
 disable_cgroup = true
 disable_apparmor = true
 restrict_oom_score_adj = true
-cni = {{conf_dir = "/run/cni"}}
+cni = {{conf_dir = "/run/cni", bin_dir = "{programs}/debian/usr/lib/cni"}}
 [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc]
 runtime_type = "io.containerd.runc.v2"
 options = {{BinaryName = "{folder}/runc"}}
@@ -109,17 +109,19 @@ class Kubernetes(ExitStack):
             *("--etcd-servers=http://127.0.0.1:2379", f"--advertise-address={ADDRESS}"),
             *("--service-account-issuer=test", "--token-auth-file=tokens"),
             *("--authorization-mode=RBAC", "--allow-privileged"),
+            "--kubelet-preferred-address-types=InternalIP",
         )
         wait_for(lambda: self.kubectl("get", "--raw=/readyz", check=False) == "ok", 120)
 
-    def start_node(self):
+    def start_node(self, **kubelet):
         folder = self.folder
         run("sh", "-ec", ISOLATE)
         runc = f'#!/bin/sh\nexec {PROGRAMS}/debian/usr/sbin/runc --rootless=true "$@"\n'
         (folder / "runc").write_text(runc)
         (folder / "runc").chmod(0o755)
-        (folder / "containerd.toml").write_text(CONTAINERD.format(image=IMAGE, folder=folder))
-        (folder / "kubelet.json").write_text(json.dumps(KUBELET))
+        config = CONTAINERD.format(image=IMAGE, folder=folder, programs=PROGRAMS)
+        (folder / "containerd.toml").write_text(config)
+        (folder / "kubelet.json").write_text(json.dumps(KUBELET | kubelet))
         self._start("containerd", "--config=containerd.toml")
         for program in ("kube-controller-manager", "kube-scheduler"):
             self._start(program, self._config, "--leader-elect=false", "--secure-port=0")

@@ -1,0 +1,1 @@
+../../../../atoll/metrics/alerts.yml
