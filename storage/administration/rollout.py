@@ -31,7 +31,8 @@ UPTIME_MARGIN_S: Final = 5.0
 def must_serve(address: str, uptimes_s: Mapping[str, float], node_count: int) -> bool:
     """Return whether a node stays in service although the cluster has not recovered.
 
-    The older half of the running nodes does. A node that has just been updated is not among them.
+    The oldest nodes do, and those that are clearly older than half of all that run. So the node
+    that was updated or added last always waits.
 
     Args:
         uptimes_s: of the nodes that are up, by address.
@@ -39,8 +40,10 @@ def must_serve(address: str, uptimes_s: Mapping[str, float], node_count: int) ->
     """
     if address not in uptimes_s or 2 * len(uptimes_s) < node_count:
         return False  # it may not have reached the older nodes yet
-    older = sum(uptime_s > uptimes_s[address] + UPTIME_MARGIN_S for uptime_s in uptimes_s.values())
-    return older < max(1, len(uptimes_s) // 2)
+    own_s = uptimes_s[address]
+    is_oldest = own_s >= max(uptimes_s.values()) - UPTIME_MARGIN_S
+    younger = sum(uptime_s < own_s - UPTIME_MARGIN_S for uptime_s in uptimes_s.values())
+    return is_oldest or 2 * younger >= len(uptimes_s)
 
 
 @click.command()

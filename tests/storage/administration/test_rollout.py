@@ -13,10 +13,20 @@ def serving(uptimes_s, node_count):
 
 
 @pytest.mark.parametrize("count", [3, 4, 5])
-def test_half_of_the_running_nodes_serve_in_any_order_of_starts(count):
+def test_the_oldest_node_serves_and_the_youngest_waits(count):
     for running in (count, count - 1):
         for uptimes_s in product((0, 4, 8, 100), repeat=running):
-            assert len(serving(uptimes_s, count)) >= running // 2
+            nodes, oldest_s, youngest_s = serving(uptimes_s, count), max(uptimes_s), min(uptimes_s)
+            assert uptimes_s.index(oldest_s) in nodes
+            assert (uptimes_s.index(youngest_s) in nodes) == (oldest_s - youngest_s <= 4)
+
+
+def test_the_older_half_serves():
+    assert serving((60, 50, 40, 30, 20, 10), 7) == {0, 1, 2}
+
+
+def test_new_nodes_wait_even_if_they_outnumber_the_old_ones():
+    assert serving((900, 20, 21, 22), 4) == {0}
 
 
 @pytest.mark.parametrize("others_s", [(900, 900), (900, 60), (900, 1), (900,), ()])
