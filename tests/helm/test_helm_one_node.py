@@ -47,7 +47,9 @@ def test_install_upgrade_and_reinstall(cluster):
     assert status(f"{url}/-/metrics") != 200
     assert status(f"{url}/-/metrics", Authorization=f"Bearer {secret['metricsToken']}") == 200
 
+    secret["secretKey"] = "another root key"
     changes = {
+        "auth": {"secretKey": secret["secretKey"]},
         "settings": {"s3": {"buckets_max": 2}},
         "users": [{"name": "writer", "policies": []}],
     }
