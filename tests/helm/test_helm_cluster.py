@@ -78,6 +78,9 @@ def test_a_full_restart_in_which_the_first_node_loses_its_volume(cluster, object
     objects.check()
 
     cluster.add_volumes("spare")
+    # The scheduler can miss that a volume has become available, and retries only after 5 min.
+    wait_for(lambda: cluster.read("pv/spare")["status"]["phase"] != "Pending")
+    cluster.kubectl("delete", "pods", "--field-selector=spec.nodeName=")
     wait_for_copies(cluster)
     counts = json.loads(cluster.atoll(0, "fsck", "--json"))
     assert counts["failures_from_loss"].keys() == {"3"}
