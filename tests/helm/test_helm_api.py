@@ -5,6 +5,7 @@ import json
 import pytest
 import yaml
 
+from atoll.up.flags import parse_assignment
 from tests.helm.cluster import CHART, ChartCluster, needs_helm
 from tests.storage.csi.driver import ROOT
 
@@ -61,6 +62,15 @@ def test_arguments(cluster):
     assert f"--set=log.file_size_bytes_max={2**30}" in text  # Helm reads numbers as floats
 
 
+@pytest.mark.parametrize("value", [{"a:b": "http://c/?d&e"}, [{"a": [1, False]}], {}, 0, "$(A)$$"])
+def test_settings_reach_the_store_unchanged(cluster, value):
+    resources = yaml.safe_load_all(render(cluster, {"settings": {"s3": {"name": value}}}))
+    (spec,) = [one["spec"] for one in resources if one["kind"] == "StatefulSet"]
+    flag = spec["template"]["spec"]["containers"][0]["args"][-1]
+    expanded = flag.removeprefix("--set=").replace("$$", "$")  # as the kubelet does
+    assert parse_assignment(expanded) == ("s3.name", value)
+
+
 def test_the_packaged_chart_has_the_alert_rules(cluster):
     cluster.helm("package", CHART)
     flags = (f"--set=metrics.{name}=true" for name in ("enabled", "serviceMonitor", "rules"))
@@ -95,6 +105,7 @@ def test_values_must_fit_existing_volumes(cluster):
     (claim,) = cluster.read("statefulset/atoll")["spec"]["volumeClaimTemplates"]
     for number in range(4):  # as the controller manager would
         claim["metadata"]["name"] = f"data1-atoll-{number}"
+        claim["metadata"]["labels"] = {"app.kubernetes.io/instance": "atoll"}
         cluster.kubectl("create", "-f-", stdin=json.dumps(claim))
     assert "atoll node remove" in cluster.deploy({"replicas": 3}, fails=True)
     cluster.deploy({"replicas": 3, "confirmScaleDownTo": 3}, "--no-hooks")
@@ -103,3 +114,5 @@ def test_values_must_fit_existing_volumes(cluster):
     assert "atoll node remove" in cluster.deploy({"confirmScaleDownTo": 3}, fails=True)
     more_disks = {"replicas": 4, "persistence": {"disks": 2}}
     assert "disks must remain 1" in cluster.deploy(more_disks, fails=True)
+    renamed = {"replicas": 4, "fullnameOverride": "other"}
+    assert "would start an empty store" in cluster.deploy(renamed, fails=True)

@@ -32,3 +32,21 @@ terminationMessagePolicy: FallbackToLogsOnError
 {{- eq $last 0 | ternary "0" (printf "{0...%d}" $last) }}.{{ include "atoll.domain" . }}/data
 {{- if gt $disks 1 }}{{ printf "{1...%d}" $disks }}{{ end }}
 {{- end }}
+
+{{/* A setting's value as TOML on one line, which differs from JSON in its tables. */}}
+{{- define "atoll.toml" -}}
+{{- $parts := list }}
+{{- if kindIs "map" . }}
+{{- range $key, $value := . }}
+{{- $parts = append $parts (printf "%s=%s" (toJson $key) (include "atoll.toml" $value)) }}
+{{- end }}
+{{- printf "{%s}" (join "," $parts) }}
+{{- else if kindIs "slice" . }}
+{{- range . }}
+{{- $parts = append $parts (include "atoll.toml" .) }}
+{{- end }}
+{{- printf "[%s]" (join "," $parts) }}
+{{- else }}
+{{- toJson . }}
+{{- end }}
+{{- end }}

@@ -15,6 +15,13 @@
 {{- end }}
 
 {{- /* Claims outlive the release, so these checks also cover a new installation on old volumes. */}}
+{{- range dig "items" list (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "") }}
+{{- $isOwn := eq (dig "metadata" "labels" "app.kubernetes.io/instance" "" .) $.Release.Name }}
+{{- $stored := dig "metadata" "annotations" "atoll/name" $name . }}
+{{- if and $isOwn (ne $stored $name) }}
+{{- fail (printf "the name %s would start an empty store; set fullnameOverride=%s, with which the volumes were created" $name $stored) }}
+{{- end }}
+{{- end }}
 {{- $surplus := printf "data1-%s-%d" $name $replicas }}
 {{- if and (ne (int .Values.confirmScaleDownTo) $replicas) (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $surplus) }}
 {{- fail (printf "replicas=%d would leave out the data in the claim %s; first run `atoll node remove` for each surplus node, and then set confirmScaleDownTo=%d" $replicas $surplus $replicas) }}

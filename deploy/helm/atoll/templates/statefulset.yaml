@@ -50,7 +50,7 @@ spec:
             {{- end }}
             {{- range $section, $settings := .Values.settings }}
             {{- range $key, $value := $settings }}
-            - {{ printf "--set=%s.%s=%s" $section $key (toJson $value) | quote }}
+            - {{ printf "--set=%s.%s=%s" $section $key (include "atoll.toml" $value) | replace "$" "$$" | quote }}
             {{- end }}
             {{- end }}
           env:
@@ -130,6 +130,7 @@ spec:
       metadata:
         name: data{{ add1 . }}
         annotations:
+          atoll/name: {{ quote $name }}
           atoll/persistence.disks: {{ quote $disks }}
           atoll/clusterDomain: {{ quote $.Values.clusterDomain }}
       spec:
