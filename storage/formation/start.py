@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import time
 from collections.abc import Callable, Sequence
 from ipaddress import ip_address
 from itertools import count
@@ -39,7 +38,7 @@ def form(config: Config, data: Path, world: World) -> None:
     lock = take_lock(folder, world)
     try:
         trio.run(clear_leftovers, folder.role_locks, world.clock, server.stop_deadline_s)
-        address = find_own(sorted(nodes), server.listen, _tell, stored)
+        address = trio.run(find_own, sorted(nodes), server.listen, _tell, stored)
         if stored not in ("", address):
             raise OperatorError(
                 f"this machine is {address}, but {data} belongs to {stored}; mount each node's own "
@@ -50,10 +49,10 @@ def form(config: Config, data: Path, world: World) -> None:
         lock.release()
 
 
-def find_own(
+async def find_own(
     nodes: Sequence[str], listen: str, tell: Callable[[str], None], stored: str = ""
 ) -> str:
-    """Return this machine's entry in a list, once its name resolves to it. Blocks.
+    """Return this machine's entry in a list, once its name resolves to it. DNS blocks.
 
     The host name counts first, because DNS may still give this machine's address for another node.
 
@@ -75,7 +74,7 @@ def find_own(
                 f"address of this machine: {', '.join(map(host_of, own or named or nodes))}; "
                 "check DNS and /etc/hosts"
             )
-        time.sleep(PAUSE_S)
+        await trio.sleep(PAUSE_S)
     return stored if stored in own else own[0]
 
 

@@ -10,6 +10,8 @@ from itertools import combinations
 from pathlib import Path
 from urllib.parse import urlsplit
 
+import trio
+
 from atoll.cluster import FILE_NAME as CLUSTER_FILE
 from atoll.data_folder import refuse_minio_data
 from atoll.errors import OperatorError
@@ -34,7 +36,7 @@ def describe(urls: Sequence[str], listen: str, *, has_tls: bool) -> tuple[Path, 
     if any(others != own for others in volumes.values()):
         from storage.formation.start import find_own  # slow to import, and rarely needed
 
-        own = volumes[find_own(sorted(volumes), listen, warn)]
+        own = volumes[trio.run(find_own, sorted(volumes), listen, warn)]
     for volume in own:
         refuse_minio_data(volume)
     refuse_unlisted_store(own, os.environ)

@@ -65,3 +65,8 @@ def test_a_new_cluster_does_not_hide_a_single_store(container):  # noqa: F811
     create(container.data / ".atoll/cluster.json")
     assert "is not in the list" in container.start(f"http://n{{1...4}}{container.data}1")[1]
     assert container.start(f"http://n{{1...4}}{container.data}")[0]
+
+
+def test_a_node_takes_the_disks_of_its_own_pool(start, tmp_path):
+    urls = f"http://127.0.0.{{1...2}}{tmp_path}/a", f"http://127.0.0.{{3...4}}{tmp_path}/b"
+    assert start("--address=127.0.0.3:9000", *urls)[0]["--data"] == f"{tmp_path}/b/.atoll"
