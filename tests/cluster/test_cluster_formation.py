@@ -8,7 +8,7 @@ from tests.cloud.running_cloud import wait_for
 from tests.cluster.listed_nodes import PATIENCE_S, listed_nodes, wait_until_whole
 from tests.cluster.s3_checker import S3Checker
 
-pytestmark = [pytest.mark.long, pytest.mark.sandbox]
+pytestmark = [pytest.mark.long, pytest.mark.sandbox(deadline_s=3600)]
 
 
 def wait_for_consoles(nodes):
