@@ -1,7 +1,7 @@
 """The part of the Helm chart's readiness probe that makes a rolling update wait for all copies.
 
 Kubernetes replaces the next pod once the last one is ready. So a restarted node is not ready until
-`atoll cluster restart` would go on. That must never take all nodes out of service.
+`atoll cluster restart` would go on. The oldest nodes are exempt, so that clients are served.
 """
 
 from __future__ import annotations

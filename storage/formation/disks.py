@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -104,7 +105,8 @@ class Disks:
             return first
         for empty, other in ((first, second), (second, first)):
             if not self._disk.entries(empty):  # it was prepared while the other was not mounted
-                empty.rmdir()
+                with suppress(OSError):
+                    empty.rmdir()
                 return other
         raise RefusedError(
             f"{first} and {second} are the same device, so one disk has replaced the other; take "

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Awaitable, Callable, Mapping
 
 import trio
@@ -30,13 +29,13 @@ async def poll_ledger(
     def reachable() -> set[int]:
         return {number for number, replica in replicas.items() if replica.is_reachable}
 
-    last_s = math.inf
+    cost_s = 0.0
     while True:
         start_s, read_epoch, devices = trio.current_time(), epoch(), reachable()
         counts = await read()
         end_s, is_urgent = trio.current_time(), bool(counts.short)
-        # One read that stalled must not stop the count, and with it repairs, for many minutes.
-        cost_s, last_s = min(end_s - start_s, last_s), end_s - start_s
+        # The estimate only doubles, so that a stalled read does not delay repairs for long.
+        cost_s = min(end_s - start_s, max(2 * cost_s, INTERVAL_S_MIN))
         while True:
             await rest(INTERVAL_S_MIN)
             is_urgent |= reachable() != devices  # a device that is back may be empty

@@ -86,6 +86,7 @@ def test_the_packaged_chart_has_the_alert_rules(cluster):
     [
         ({"replica": 3}, "'replica' not allowed"),
         ({"replicas": 0}, "/replicas"),
+        ({"replicas": 5, "confirmScaleDownTo": 3}, "remove confirmScaleDownTo"),
         ({"replicas": 2}, "at least 3"),
         ({"auth": {"secretKey": "short"}}, "/auth/secretKey"),
         ({"auth": {"secretKey": "long enough", "existingSecret": "keys"}}, "either"),

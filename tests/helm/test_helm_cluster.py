@@ -20,6 +20,10 @@ VALUES = {
 
 @pytest.fixture(scope="module")
 def objects(cluster):
+    cluster.deploy({"replicas": 3})  # a mistake: the default needs three machines
+    wait_for(lambda: len(cluster.get("pods")) == 3, PATIENCE_S)
+    cluster.deploy(VALUES | {"buckets": []})
+    cluster.kubectl("delete", "pods", "-l=app.kubernetes.io/component=store")  # the manual's remedy
     cluster.deploy(VALUES, "--wait")
     objects = Objects(client(cluster.url(), "admin", cluster.secret()["secretKey"]))
     objects.add(20)

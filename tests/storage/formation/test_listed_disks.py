@@ -95,3 +95,14 @@ async def test_the_disk_with_the_only_copy_is_not_replaced(tmp_path, capsys):
     assert await node.start("ba") == [None] * 3  # which prepares a folder on the spare disk
     (tmp_path / "unmounted").rename(tmp_path / "a")
     assert await node.start("ba") == first
+
+
+async def test_a_disk_does_not_get_the_vote_that_its_predecessor_has_earned(tmp_path):
+    node = Node(tmp_path)
+    old, *_ = await node.start()
+    shutil.rmtree(tmp_path / "a")
+    new, *_ = await node.start()
+    device = DeviceFolder(node.world.disk, node.folder.device(0))
+    for filled in (old, new):
+        device.set_filled((), filled.device_id)
+        assert device.is_filled() == (filled is new)

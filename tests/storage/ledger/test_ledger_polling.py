@@ -55,7 +55,8 @@ async def test_an_idle_node_reads_once_a_minute_until_a_device_fails(autojump_cl
 
 
 @pytest.mark.parametrize(
-    ("durations_s", "expected_s"), [([2, 2], [0, 12]), ([1, 100, 1], [0, 7, 137])]
+    ("durations_s", "expected_s"),
+    [([2, 2], [0, 12]), ([100, 1], [0, 160]), ([1, 100, 100, 1], [0, 7, 167, 387])],
 )
 async def test_neither_a_brief_failure_nor_one_stalled_read_delays_the_count(
     autojump_clock, durations_s, expected_s

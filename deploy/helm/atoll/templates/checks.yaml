@@ -4,6 +4,9 @@
 {{- if eq $replicas 2 }}
 {{- fail "replicas must be 1, or at least 3: two nodes have no majority while one of them restarts" }}
 {{- end }}
+{{- if and .Values.confirmScaleDownTo (lt (int .Values.confirmScaleDownTo) $replicas) }}
+{{- fail "remove confirmScaleDownTo, or it would also confirm a later, accidental scale-down" }}
+{{- end }}
 {{- if and .Values.ingress.enabled (not .Values.ingress.host) }}
 {{- fail "ingress.enabled needs ingress.host" }}
 {{- end }}

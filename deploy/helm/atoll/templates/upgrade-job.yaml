@@ -35,7 +35,8 @@ spec:
               for scheme in http https; do  # the upgrade may change it
                 url=$scheme://{{ $pod }}.{{ include "atoll.domain" . }}:9000/minio/health/cluster
                 if [ `status $url` = 200 ] && [ `status "$url?maintenance=true"` = 412 ]; then
-                  echo "Restarting {{ $pod }} would lose the quorum; see atoll health, or upgrade with --no-hooks."
+                  echo "Restarting {{ $pod }} would lose the quorum; see atoll health."
+                  echo "If this upgrade is the remedy, accept an outage: use --no-hooks, and then delete the broken pods."
                   exit 1
                 fi
               done
