@@ -66,11 +66,11 @@ async def test_a_device_that_was_set_back_is_not_believed() -> None:
         past=past,
         look_back=lambda: looked.append(past.learn(0, "aa", 50)),
     )
-    theirs, told = ("bb", 100), {}
+    theirs, remembered = ("bb", 100), {}
 
     async def probe(method: str, arguments: tuple[list[int]], deadline_s: float) -> Reply:
         assert (method, arguments) == (STANDING, ([0],))
-        return Reply(({1: theirs}, 1, world.clock.wall_ns(), 0, told))
+        return Reply(({1: theirs}, 1, world.clock.wall_ns(), 0, remembered))
 
     known = Known(cast(Peer, SimpleNamespace(probe=probe, ready=None)))
     peers.follow(rings_of(1))
@@ -83,6 +83,6 @@ async def test_a_device_that_was_set_back_is_not_believed() -> None:
     await peers._look(OTHER, known)
     assert isinstance(replicas[1], RemoteReplica)
     assert not looked
-    told[0] = ["aa", 51]
+    remembered[0] = ["aa", 51]
     await peers._look(OTHER, known)
     assert looked == ["it was set back: it had 51 commits, now it has 50"]
