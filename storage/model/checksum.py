@@ -12,10 +12,11 @@ from typing import Any, Final
 import msgpack
 import xxhash
 
+from storage.model.packers import PACKERS
+
 CHECKSUM_SIZE_BYTES: Final = 8
 _digest: Final = xxhash.xxh3_64_digest
 _intdigest: Final = xxhash.xxh3_64_intdigest
-_pack: Final = msgpack.Packer().pack
 unpack_body = msgpack.unpackb
 
 
@@ -56,7 +57,8 @@ def verified_body(table: str, key: bytes, value: bytes) -> bytes:
 
 def pack(key: bytes, fields: object) -> bytes:
     """Return the checksummed msgpack of a record's fields."""
-    return add_checksum(key, _pack(fields))
+    body = PACKERS.pack(fields)
+    return _digest(body, _intdigest(key)) + body
 
 
 def unpack(table: str, key: bytes, value: bytes) -> Any:

@@ -36,6 +36,7 @@ import xxhash
 from typing_extensions import Buffer
 
 from atoll.buffers import allocate
+from storage.model.packers import Packers
 from storage.rpc.errors import CallRefusedError, ProtocolError
 
 CALL: Final = 0
@@ -75,7 +76,7 @@ def _shrink(code: int, data: bytes) -> int:
     return int.from_bytes(data, signed=True)
 
 
-_pack: Final = msgpack.Packer(default=_extend).pack
+_PACKERS: Final = Packers(_extend)
 
 
 class Message(NamedTuple):
@@ -105,7 +106,7 @@ def encode(
     Raises:
         CallRefusedError: the message is too large.
     """
-    packed: bytes = b"" if head is None else _pack(head)
+    packed: bytes = b"" if head is None else _PACKERS.pack(head)
     body = _HEAD.pack(kind, call, len(packed)) + packed
     rest = memoryview(data)
     size = len(body) + rest.nbytes
