@@ -38,6 +38,11 @@ def is_alone() -> bool:
     return _lone_task_id.get() == id(_current_task())
 
 
+def is_member() -> bool:
+    """Tell whether this request is part of a cohort."""
+    return _is_member.get()
+
+
 def is_leader() -> bool:
     """Tell whether this request is the one of its cohort that does work on behalf of all."""
     return _is_leader.get()

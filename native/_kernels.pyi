@@ -202,6 +202,9 @@ class _Library:
     def md5_blocks(
         self, level: int, count: int, states: _Pointers, data: _Pointers, blocks: int
     ) -> None: ...
+    def sha256_blocks(
+        self, level: int, count: int, states: _Pointers, data: _Pointers, blocks: int
+    ) -> None: ...
     def volume_read_entries(
         self,
         level: int,

@@ -16,7 +16,7 @@ from typing_extensions import Buffer
 from native.dispatch import KERNELS
 from native.errors import SelfTestError
 from native.interface import CrcKind, Kernels
-from native.md5 import CAN_SHA256, LANES, Md5, update_together
+from native.md5 import CAN_SHA256, LANES, Md5, SeparateSha256, update_together
 from native.reed_solomon import ReedSolomon
 
 _PATTERN: Final = hashlib.shake_128(b"atoll").digest(8192)
@@ -100,8 +100,11 @@ def _test_md5(kernels: Kernels) -> None:
     pairs = [(Md5(), _PATTERN[lane : 70 * (lane + 1)]) for lane in range(LANES)]
     beside = [(md5.add_sha256(), piece) for md5, piece in pairs[1::2] if CAN_SHA256]
     update_together(pairs)
-    for sha256, piece in beside:
-        found, wanted = map(int.from_bytes, (sha256.digest(), hashlib.sha256(piece).digest()))
+    separate = [(SeparateSha256(), piece) for _, piece in pairs]
+    update_together(separate)
+    results = [(one.digest(), piece) for one, piece in beside]
+    for sha256, piece in results + [(one.digest(), piece) for one, piece in separate]:
+        found, wanted = map(int.from_bytes, (sha256, hashlib.sha256(piece).digest()))
         _expect(kernels, f"SHA-256 of {len(piece)} bytes", found, wanted)
     for digest, piece in pairs:
         right = hashlib.md5(piece, usedforsecurity=False).hexdigest()

@@ -7,6 +7,7 @@ import pytest
 import trio
 
 import native.md5
+from atoll import cohort
 from atoll.world import real_world
 from native.dispatch import supported_levels
 from native.md5 import LANES, Md5, update_together
@@ -59,3 +60,22 @@ async def test_uploads_that_are_cancelled_spoil_no_others():
     async with trio.open_nursery() as nursery:
         for number in range(30):
             nursery.start_soon(upload, number / 2000 if number % 2 else 600)
+
+
+@pytest.mark.parametrize("size_bytes", [20_000, 300_000])
+async def test_a_cohort_and_two_threads_give_each_upload_its_hashes(size_bytes, monkeypatch):
+    monkeypatch.setattr("storage.proxy.payloads.hashing.CAN_SHA256", False)
+    lanes = HashLanes(real_world().threads)
+    update = lanes.update_in_cohort if size_bytes < 65_536 else lanes.update
+
+    async def upload(number):
+        cohort.join(19)
+        hashes, piece = Hashes(), Random(number).randbytes(size_bytes + 50 * number)
+        sha256 = hashes.add_sha256()
+        await update(hashes, memoryview(piece))
+        assert sha256.digest() == hashlib.sha256(piece).digest()
+        assert hashes.md5.hexdigest() == hashlib.md5(piece, usedforsecurity=False).hexdigest()
+
+    async with trio.open_nursery() as nursery:
+        for number in range(19):
+            nursery.start_soon(upload, number)

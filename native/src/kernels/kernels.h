@@ -56,4 +56,8 @@ struct hash_state {
 void md5_blocks(int level, size_t count, struct hash_state *const *states,
                 const uint8_t *const *data, size_t blocks);
 
+/* Does the same for only the SHA-256 of each state, on any CPU. */
+void sha256_blocks(int level, size_t count, struct hash_state *const *states,
+                   const uint8_t *const *data, size_t blocks);
+
 #endif

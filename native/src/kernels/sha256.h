@@ -1,6 +1,6 @@
 /*
  * The steps of SHA-256 (FIPS 180-4) by the CPU's own instructions, for md5.c, which runs them
- * between those of MD5. A hash that stands alone is OpenSSL's job.
+ * between those of MD5. Other CPUs use sha256.c, which needs only the constants.
  */
 #ifndef ATOLL_SHA256_H
 #define ATOLL_SHA256_H

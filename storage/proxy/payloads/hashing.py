@@ -1,26 +1,28 @@
-"""Computes the hashes of all large uploads of a process together, off the event loop.
+"""Computes the hashes of a process's uploads together.
 
-MD5 is the dearest hash of a PUT. Eight of them side by side cost less than two, and beside a single
-one a SHA-256 costs almost nothing. So one thread hashes at a time, and the pieces that arrive
-meanwhile share its next turn.
+MD5 and SHA-256 are the most expensive passes of a PUT, and eight streams side by side cost about as
+much as two or three. So uploads are hashed in turns, and the pieces that arrive during one turn
+share the next. With SHA instructions, one pass computes both hashes. Without them, each hash gets a
+thread.
 """
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Sequence
 from itertools import islice
 from typing import Protocol
 
 import trio
 
+from atoll.cohort import keep_step
 from atoll.world import Threads
 from native.dispatch import LEVEL, Level
-from native.md5 import CAN_SHA256, LANES, Md5, update_together
+from native.md5 import CAN_SHA256, LANES, Md5, SeparateSha256, update_together
 from storage.proxy.engine import Body
 
 THREAD_SIZE_BYTES_MIN = 128 * 1024
 """Less is hashed in the time that the way to a thread and back takes."""
+TWO_THREADS_BYTES_MIN = 256 * 1024
 
 
 class Result(Protocol):
@@ -42,11 +44,13 @@ class Hashes:
 
     Attributes:
         md5: for the ETag.
-        others: get each piece right after it, in the same thread.
+        sha256: set if a SHA-256 needs a pass of its own.
+        others: get each piece right after the MD5, in the same thread.
     """
 
     def __init__(self) -> None:
         self.md5 = Md5()
+        self.sha256: SeparateSha256 | None = None
         self.others: list[Digest] = []
         self.is_skipped = False
 
@@ -59,8 +63,9 @@ class Hashes:
         """Compute a SHA-256 too, in the cheapest way that this CPU has."""
         if CAN_SHA256:
             return self.md5.add_sha256()
-        self.others.append(hashlib.sha256())
-        return self.others[-1]
+        if self.sha256 is None:
+            self.sha256 = SeparateSha256()
+        return self.sha256
 
     def take_over(self, body: Body) -> None:
         """Compute what an unread body would compute itself, if it has a method `hand_over`.
@@ -75,6 +80,15 @@ class Hashes:
 
 def hash_together(pairs: Sequence[tuple[Hashes, memoryview]]) -> None:
     """Add a piece to each of up to `LANES` uploads."""
+    _update_sha256(pairs)
+    _update_others(pairs)
+
+
+def _update_sha256(pairs: Sequence[tuple[Hashes, memoryview]]) -> None:
+    update_together([(one.sha256, piece) for one, piece in pairs if one.sha256 is not None])
+
+
+def _update_others(pairs: Sequence[tuple[Hashes, memoryview]]) -> None:
     update_together([(hashes.md5, piece) for hashes, piece in pairs])
     for hashes, piece in pairs:
         for digest in hashes.others:
@@ -82,18 +96,27 @@ def hash_together(pairs: Sequence[tuple[Hashes, memoryview]]) -> None:
 
 
 class HashLanes:
-    """Hashes pieces of uploads in a thread."""
+    """Hashes pieces of uploads."""
 
     def __init__(self, threads: Threads) -> None:
         self._threads = threads.limited(LANES)  # disks that hang must not use them up
         self._waiting: dict[Hashes, memoryview] = {}
+        self._small: list[tuple[Hashes, memoryview]] = []
         self._was_shared = False
         self._turn: trio.Event | None = None
 
+    async def update_in_cohort(self, hashes: Hashes, piece: memoryview) -> None:
+        """Add a small piece in the event loop, together with those of the same `atoll.cohort`."""
+        self._small.append((hashes, piece))
+        await keep_step()
+        pairs, self._small = self._small, []
+        for start in range(0, len(pairs), LANES):
+            hash_together(pairs[start : start + LANES])
+
     async def update(self, hashes: Hashes, piece: memoryview) -> None:
-        """Add a piece. On cancel: these hashes are of no use any more; others are."""
+        """Add a piece in a thread. On cancel: these hashes are of no use any more; others are."""
         if LEVEL == Level.PORTABLE:  # without vectors, only threads hash side by side
-            await self._threads.run_apart(hash_together, [(hashes, piece)])
+            await self._hash([(hashes, piece)])
             return
         self._waiting[hashes] = piece
         try:
@@ -109,13 +132,22 @@ class HashLanes:
                 await trio.lowlevel.checkpoint()  # those of the last turn bring their next pieces
             pairs = list(islice(self._waiting.items(), LANES))
             with trio.CancelScope(shield=True):  # others rely on it; it takes milliseconds of CPU
-                await self._threads.run_apart(hash_together, pairs)
+                await self._hash(pairs)
             self._was_shared = len(self._waiting) > 1
             for hashes, _ in pairs:
                 self._waiting.pop(hashes, None)
         finally:
             self._turn = None
             turn.set()
+
+    async def _hash(self, pairs: list[tuple[Hashes, memoryview]]) -> None:
+        run = self._threads.run_apart
+        if all(one.sha256 is None or len(piece) < TWO_THREADS_BYTES_MIN for one, piece in pairs):
+            await run(hash_together, pairs)
+            return
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(run, _update_others, pairs)
+            await run(_update_sha256, pairs)  # it takes longest, so it starts first
 
 
 class HashQueue:

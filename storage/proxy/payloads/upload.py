@@ -12,6 +12,7 @@ import trio
 from blake3 import blake3
 
 from atoll.buffers import allocate
+from atoll.cohort import is_member
 from atoll.world import World
 from storage.model.blocks import BLOCK_SIZE_BYTES
 from storage.model.errors import BodyIncompleteError, BodyTooLargeError, StoreError
@@ -26,6 +27,8 @@ PIECE_SIZE_BYTES_MAX = 4 * 1024 * 1024
 FIRST_PIECE_BYTES_MAX = 1024 * 1024
 UNSPLIT_BYTES_MAX = 384 * 1024
 """For a lone upload of up to this size, tasks and a thread would cost more time than they save."""
+LANES_BYTES_MIN: Final = 16 * 1024
+"""For a smaller body, setting up the lanes would cost more time than they save."""
 _NOTHING: Final = memoryview(b"")
 
 
@@ -75,9 +78,6 @@ class Intakes:
     ) -> Intake:
         """Take in a body. A large one goes to `spread`, which the caller publishes or abandons.
 
-        A body that is announced as small has no time limit of its own. It takes only a few waits
-        for bytes, and the body limits each of them.
-
         Raises:
             BodyIncompleteError: the body broke off, or took longer than a request may.
             BodyTooLargeError: the body exceeds the limit.
@@ -87,22 +87,45 @@ class Intakes:
         if inline_bytes_max is None:
             inline_bytes_max = self.inline_size_bytes_max
         if size_bytes is not None and size_bytes <= inline_bytes_max:
-            intake = _inline(await _receive(body, size_bytes + 1))
-        else:
-            deadline_s = self._settings.request_deadline_s
-            self._active += 1
-            try:
-                with trio.move_on_after(deadline_s) as patience:
-                    intake = await self._take_any(
-                        body, spread, self._first_bytes(size_bytes), inline_bytes_max
-                    )
-            finally:
-                self._active -= 1
-            if patience.cancelled_caught:
-                raise BodyIncompleteError(f"the body took longer than {deadline_s:g} s")
+            return await self.take_small(body, size_bytes)
+        deadline_s = self._settings.request_deadline_s
+        self._active += 1
+        try:
+            with trio.move_on_after(deadline_s) as patience:
+                intake = await self._take_any(
+                    body, spread, self._first_bytes(size_bytes), inline_bytes_max
+                )
+        finally:
+            self._active -= 1
+        if patience.cancelled_caught:
+            raise BodyIncompleteError(f"the body took longer than {deadline_s:g} s")
         if size_bytes is not None and intake.size_bytes != size_bytes:
             raise BodyIncompleteError(f"{intake.size_bytes} of {size_bytes} bytes came")
         return intake
+
+    async def take_small(self, body: Body, size_bytes: int) -> Intake:
+        """Take a body of a known size into memory; raises BodyIncompleteError if it has another.
+
+        It has no time limit of its own. It takes only a few waits for bytes, and the body limits
+        each of them.
+        """
+        hashes = Hashes() if size_bytes >= LANES_BYTES_MIN and is_member() else None
+        if hashes is not None:
+            hashes.take_over(body)
+        pieces: list[bytes] = []
+        received_bytes = 0
+        while received_bytes <= size_bytes and (data := await body.receive()):
+            pieces.append(data)
+            received_bytes += len(data)
+        if received_bytes != size_bytes:
+            raise BodyIncompleteError(f"{received_bytes} of {size_bytes} bytes came")
+        whole = b"".join(pieces)
+        if hashes is None:
+            etag = hashlib.md5(whole, usedforsecurity=False).hexdigest()
+        else:
+            await self._lanes.update_in_cohort(hashes, memoryview(whole))
+            etag = hashes.md5.hexdigest()
+        return Intake(size_bytes, etag, blake3(whole).digest(), whole)
 
     async def _take_any(
         self, body: Body, spread: Spread, first_bytes: int, inline_size_bytes_max: int
@@ -133,7 +156,7 @@ class Intakes:
         return Intake(size_bytes, hashes.md5.hexdigest())
 
     async def _take_lone(self, whole: memoryview, spread: Spread, hashes: Hashes) -> None:
-        """Take in the only upload. MD5 takes longest, so its thread starts before all else."""
+        """Take in the only upload. Hashing takes longest, so it starts before all else."""
         if len(whole) <= UNSPLIT_BYTES_MAX:
             await spread.write(whole)
             hash_together([(hashes, whole)])
@@ -210,11 +233,6 @@ class _Pieces:
         return not self._has_ended
 
 
-def _inline(whole: bytes) -> Intake:
-    etag = hashlib.md5(whole, usedforsecurity=False).hexdigest()
-    return Intake(len(whole), etag, blake3(whole).digest(), whole)
-
-
 async def _write(
     spread: Spread,
     first: memoryview,
@@ -237,16 +255,3 @@ async def _write_whole(spread: Spread, whole: memoryview, failures: list[Excepti
         spread.end()
     except StoreError as error:
         failures.append(error)
-
-
-async def _receive(body: Body, size_bytes: int) -> bytes:
-    """Collect bytes until there are `size_bytes`, or the body ends."""
-    pieces: list[bytes] = []
-    total = 0
-    while total < size_bytes:
-        data = await body.receive()
-        if not data:
-            break
-        pieces.append(data)
-        total += len(data)
-    return pieces[0] if len(pieces) == 1 else b"".join(pieces)
