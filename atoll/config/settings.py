@@ -174,9 +174,9 @@ class DeviceSettings:
     )
     direct_writes: bool = setting(
         True,
-        "Whether large fragments, copies over 4 MiB, and many concurrent large uploads bypass the "
-        "page cache. That takes less CPU and leaves the cache to readers, but their first read "
-        "waits for the disk.",
+        "Whether large writes may bypass the page cache. Repairs and volumes then always do, and "
+        "uploads do when memory is short. That takes less CPU and leaves the cache to readers, but "
+        "their first read waits for the disk.",
     )
     reserve_size_bytes: int = setting(
         64 * MIB,

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import math
 import os
+import re
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -25,6 +27,28 @@ def default_workers(root: Path = _ROOT) -> int:
         sizes = _numbers(folder, "memory.max", "memory.limit_in_bytes")
         limits += [size // MEMORY_PER_WORKER_BYTES for size in sizes]
     return max(1, math.ceil(min(limits)))
+
+
+def spare_memory_share(root: Path = _ROOT) -> float:
+    """Return the share of memory that is unused, or only caches files that nobody reads again.
+
+    It is the least of the shares of the machine and of each limited group; 0 if it is unknown.
+    """
+    machine = _fields(root / "proc/meminfo")
+    shares = [(machine["MemFree:"] + machine["Inactive(file):"]) / max(machine["MemTotal:"], 1)]
+    for folder in _groups(root, "memory"):
+        if limits := _numbers(folder, "memory.max", "memory.high", "memory.limit_in_bytes"):
+            used = sum(_numbers(folder, "memory.current", "memory.usage_in_bytes"))
+            stat = _fields(folder / "memory.stat")
+            inactive = stat["total_inactive_file"] or stat["inactive_file"]
+            shares.append(1 - (used - inactive) / max(min(limits), 1))
+    return min(shares)
+
+
+def _fields(path: Path) -> Counter[str]:
+    """Return the number that follows the first word of each line; 0 for other words."""
+    lines = re.findall(r"^(\S+) +(\d+)", _read(path), re.MULTILINE)
+    return Counter({name: int(number) for name, number in lines})
 
 
 def _groups(root: Path, controller: str) -> Iterator[Path]:

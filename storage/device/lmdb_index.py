@@ -106,20 +106,20 @@ class LmdbSnapshot:
 
     def get(self, table: str, key: bytes) -> bytes | None:
         """Return the value stored under a key."""
-        value = self._get(table, key)
+        try:
+            value: bytes | None = self._txn.get(key, None, self._dbs[table])
+        except lmdb.Error as error:
+            raise _translate(error) from error
         return self._whole(key, value) if value is not None and table == tails.TABLE else value
 
     def _whole(self, key: bytes, stored: bytes) -> bytes:
         if not tails.may_have_tail(stored):
             return stored
-        return stored + (self._get(tails.TABLE, key + tails.SUFFIX) or b"")
-
-    def _get(self, table: str, key: bytes) -> bytes | None:
         try:
-            value: bytes | None = self._txn.get(key, None, self._dbs[table])
+            tail: bytes = self._txn.get(key + tails.SUFFIX, b"", self._dbs[tails.TABLE])
         except lmdb.Error as error:
             raise _translate(error) from error
-        return value
+        return stored + tail
 
     def seek(self, table: str, key: bytes) -> tuple[bytes, bytes] | None:
         """Return the first key at or after the one given, with its value."""
@@ -226,28 +226,25 @@ class LmdbBatch(LmdbSnapshot):
 
     def put(self, table: str, key: bytes, value: bytes) -> None:
         """Store a value."""
-        if table != tails.TABLE:
-            self._put(table, key, value)
-            return
-        front, tail = tails.split(value)
-        self._put(table, key, front)
-        if tail:
-            self._put(table, key + tails.SUFFIX, tail)
-        else:
-            self._delete(table, key + tails.SUFFIX)
+        entries = [(table, key, value)]
+        if table == tails.TABLE:
+            front, tail = tails.split(value)
+            if tail:
+                entries = [(table, key, front), (table, key + tails.SUFFIX, tail)]
+            else:
+                self._delete(table, key + tails.SUFFIX)
+        for entry in entries:
+            try:
+                self._txn.put(entry[1], entry[2], db=self._dbs[table])
+            except lmdb.Error as error:
+                raise _translate(error) from error
+            self._changes.append(entry)
 
     def delete(self, table: str, key: bytes) -> bool:
         """Remove a key."""
         if table == tails.TABLE:
             self._delete(table, key + tails.SUFFIX)
         return self._delete(table, key)
-
-    def _put(self, table: str, key: bytes, value: bytes) -> None:
-        try:
-            self._txn.put(key, value, db=self._dbs[table])
-        except lmdb.Error as error:
-            raise _translate(error) from error
-        self._changes.append((table, key, value))
 
     def _delete(self, table: str, key: bytes) -> bool:
         try:

@@ -19,6 +19,8 @@ from storage.model.index import Snapshot
 PACK_BYTES_MIN: Final = 4 * 1024 * 1024
 PACKS_PER_DISK_MIN: Final = 256
 _SEQUENCE_BYTES: Final = 4
+_COMPLETED: Final = Branch("packs: an early write was completed")
+_ABANDONED: Final = Branch("packs: an early write became garbage")
 _RECOVERED: Final = Branch("packs: a deferred fragment was recovered from a tail")
 
 
@@ -35,6 +37,7 @@ class PackAppender:
     Attributes:
         is_active: whether the cluster feature is active, so that the device may pack any payload.
         is_lone: whether the batch has one group, so that no entry is expected to follow.
+        early_hits: how many entries found their payload written by `write_early`.
         pack: the ID of the pack that takes the next entry; empty if that will be a new one.
         sizes: the sizes of packs that have grown since the last commit.
         deferred: durable entries of fragments that the next transaction must index.
@@ -54,12 +57,15 @@ class PackAppender:
         self._file: BlockFile | None = None
         self._sequence = 0
         self._end = 0
+        self._early_end = 0
+        self._early: tuple[bytes, Buffer] | None = None
         self._is_synced = True
         self._has_folder = False
         self.size_bytes_max = size_bytes_max
         self.indexed_bytes_max = indexed_bytes_max
         self.is_active = False
         self.is_lone = False
+        self.early_hits = 0
         self.pack = b""
         self.sizes: dict[bytes, int] = {}
         self.deferred: list[Entry] = []
@@ -105,6 +111,11 @@ class PackAppender:
         Args:
             trailer: the rest of the image, if that comes in two pieces.
         """
+        early = self._early
+        if early is not None and (
+            note or name != early[0] or not bytes(image).startswith(early[1])
+        ):
+            self._abandon_early()
         if self._end >= self.size_bytes_max or (self._is_synced and self._is_lost()):
             self.sync()
             self.close()
@@ -116,7 +127,10 @@ class PackAppender:
         self._end = self.sizes[self.pack] = place.end
         self._is_synced = False
         try:
-            _write(file, entry, image, trailer)
+            if self._early is not None:
+                self._complete_early(file, entry, image, trailer)
+            else:
+                _write(file, entry, image, trailer)
         except DiskError:
             self.close()  # an unknown part was written
             raise
@@ -124,13 +138,47 @@ class PackAppender:
             file.start_write_back()  # the disk works while the index is updated
         return entry
 
+    def write_early(self, name: bytes, payload: Buffer) -> None:
+        """Write and sync a payload where it will belong if its entry is the next one.
+
+        This stores nothing. If another entry is the next, these bytes become garbage. Their
+        placeholder header lets a scan skip them.
+        """
+        self._abandon_early()
+        file, is_full = self._file, self._end >= self.size_bytes_max
+        if file is None or is_full or not self._is_synced or self._is_lost():
+            return
+        header_bytes, size_bytes = FIXED_HEADER_BYTES + len(name), len(memoryview(payload))
+        place = PackLocation(self.pack, self._end + header_bytes, size_bytes, header_bytes, 0, b"")
+        try:
+            _write(file, Entry(bytes(len(name)), b"", place), payload)
+            file.sync()
+        except DiskError:
+            self.close()  # a second sync might succeed falsely
+            raise
+        self._early, self._early_end = (name, payload), place.end
+
+    def _abandon_early(self) -> None:
+        if self._early is not None:
+            _ABANDONED.reached()
+            self._early = None
+            self._end = self.sizes[self.pack] = self._early_end
+
+    def _complete_early(self, file: BlockFile, entry: Entry, image: Buffer, trailer: bytes) -> None:
+        place, self._early = entry.place, None
+        file.write_at([encode_header(entry)], place.offset - place.header_bytes)
+        rest = memoryview(image)[self._early_end - place.offset :]
+        file.write_at([rest, trailer], self._early_end)
+        _COMPLETED.reached()
+        self.early_hits += 1
+
     def _is_lost(self) -> bool:
         """Return whether somebody else has deleted or truncated the open pack."""
         if not self.pack:
             return False
         try:
             with closing(self._payloads.disk.open(self._payloads.pack_path(self.pack))) as file:
-                return file.size() != self._end
+                return file.size() != max(self._end, self._early_end)
         except FileNotFoundError:
             return True
 
@@ -164,6 +212,7 @@ class PackAppender:
         if self._file is not None:
             self._file.close()
         self._file, self.pack, self._end = None, b"", 0
+        self._early, self._early_end = None, 0
 
     def _create(self) -> BlockFile:
         if not self.is_active and self._on_activation is not None:

@@ -85,7 +85,7 @@ def read_totals(snapshot: Snapshot) -> Totals:
     value = snapshot.get(TABLE, _TOTALS)
     if value is None or not checksum.has_valid_checksum(_TOTALS, value):
         return Totals()
-    return tuple_of(Totals, checksum.unpack(TABLE, _TOTALS, value))
+    return tuple_of(Totals, checksum.unpack_body(value[checksum.CHECKSUM_SIZE_BYTES :]))
 
 
 def walk_packs(snapshot: Snapshot, start: bytes = b"") -> Iterator[tuple[bytes, PackState]]:

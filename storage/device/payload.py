@@ -35,6 +35,7 @@ from storage.device.pack_index import find_place
 from storage.model.blocks import BLOCK_SIZE_BYTES
 from storage.model.checksum import DamagedError
 from storage.model.index import Index, IndexFailedError
+from storage.model.packers import PACKERS
 
 FLUSH_SIZE_BYTES: Final = 1024 * 1024
 LOOK_BLOCKS: Final = 16
@@ -482,7 +483,7 @@ def _block_table(payload: memoryview) -> bytes:
 
 
 def _trailer(table: bytes, size_bytes: int, description: dict[str, Any]) -> bytes:
-    about: bytes = msgpack.packb(description)
+    about = PACKERS.pack(description)
     checked = table + about + _TAIL.pack(_MAGIC, size_bytes, len(about), _VERSION)
     return checked + xxhash.xxh3_128_digest(checked)
 

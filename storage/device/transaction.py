@@ -21,6 +21,7 @@ from storage.device.pack_index import PackUpdates, find_place
 from storage.device.payload import PayloadFolder, build_trailer
 from storage.device.trash import Trash
 from storage.model.checksum import (
+    CHECKSUM_SIZE_BYTES,
     DamagedError,
     add_checksum,
     has_valid_checksum,
@@ -190,7 +191,7 @@ class Transaction:
         accepted.
         """
         known_ms = milliseconds(timestamp) - self._drift_ms_max
-        return self.is_future(timestamp) and known_ms > milliseconds(read_highest(self.batch))
+        return known_ms > self._now_ms and known_ms > milliseconds(read_highest(self.batch))
 
     def is_future(self, timestamp: bytes) -> bool:
         """Tell whether a timestamp is in the future, whatever the device holds already."""
@@ -202,8 +203,6 @@ class Transaction:
         Raises:
             DamagedError: the promise, or the proof that there is none, failed its check.
         """
-        if self._has_promises is None:
-            self._has_promises = self.batch.seek(PROMISES, b"") is not None
         return self._promise(key)[0]
 
     def banned_since(self, container_hash: bytes) -> Timestamp:
@@ -399,4 +398,4 @@ def read_highest(snapshot: Snapshot) -> bytes:
     value = snapshot.get("facts", FACT_HIGHEST)
     if value is None or not has_valid_checksum(FACT_HIGHEST, value):
         return ZERO
-    return bytes(unpack("facts", FACT_HIGHEST, value))
+    return bytes(unpack_body(value[CHECKSUM_SIZE_BYTES:]))

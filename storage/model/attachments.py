@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from storage.model.mutation import Mutation, PackFragment, PutObject
+from storage.model.mutation import Mutation, PackFragment, PutObject, WriteEarly
 from storage.model.object import Where
 
 
@@ -12,7 +12,7 @@ def image_of(mutation: Mutation) -> bytes | memoryview:
     """Return the image that a mutation carries for a pack; empty if it has none."""
     if isinstance(mutation, PutObject):
         return mutation.payload if mutation.record.location.where == Where.FILE else b""
-    return mutation.image if isinstance(mutation, PackFragment) else b""
+    return mutation.image if isinstance(mutation, (PackFragment, WriteEarly)) else b""
 
 
 def detach(group: Sequence[Mutation]) -> tuple[list[Mutation], bytes | memoryview]:
@@ -26,6 +26,6 @@ def attach(group: Sequence[Mutation], image: bytes | memoryview) -> list[Mutatio
     first, *others = group
     if isinstance(first, PutObject):
         return [first._replace(payload=image), *others]
-    if isinstance(first, PackFragment):
+    if isinstance(first, (PackFragment, WriteEarly)):
         return [first._replace(image=image), *others]
     raise ValueError(f"{type(first).__name__} has no image")

@@ -101,6 +101,8 @@ REFUNDS = ReleaseFeature("refunds", "0.5.0", Scope.CLUSTER, "quota refunds for d
 """The node obeys `storage.model.object.REFUNDED`, and answers `storage.replica.reads.REFUNDS`."""
 GRANTS = ReleaseFeature("grants", "0.5.0", Scope.CLUSTER, "native reads and leases on access keys")
 """The node acknowledges changes only after `storage.proxy.agreement.lease_terms` allows it."""
+EARLY_WRITES = ReleaseFeature("early-writes", "0.5.0", Scope.CLUSTER, "writes during hashing")
+"""Disk processes accept `storage.model.mutation.WriteEarly`."""
 BACKUP_FENCING = ReleaseFeature(
     "backup-fencing", "0.5.0", Scope.CLUSTER, "fenced removals of volume backups"
 )

@@ -16,6 +16,7 @@ from storage.model.container import ContainerRecord
 from storage.model.event import Event
 from storage.model.fragments import Fragment
 from storage.model.object import LOCATION_FIELD, Location, ObjectRecord
+from storage.model.packers import PACKERS
 from storage.model.row import Row
 from storage.model.timestamp import ZERO, Timestamp
 from storage.model.tuples import tuple_of
@@ -469,6 +470,13 @@ class RestoreFragment(NamedTuple):
     name: bytes
 
 
+class WriteEarly(NamedTuple):
+    """A hint that stores nothing; see `storage.writer.early_writes`."""
+
+    name: bytes
+    image: bytes | memoryview
+
+
 # A mutation's position in this union is its kind on the wire, so only append.
 Mutation = (
     PutObject
@@ -509,6 +517,7 @@ Mutation = (
     | RestoreObject
     | RestoreFragment
     | LogVersions
+    | WriteEarly
 )
 _KINDS: tuple[Any, ...] = get_args(Mutation)
 _KIND_OF = {kind: number for number, kind in enumerate(_KINDS)}
@@ -589,11 +598,10 @@ def _mutation(packed: tuple[Any, ...]) -> Mutation:
 
 def pack_outcomes(number: int, outcomes: list[Outcome]) -> bytes:
     """Return the answer to a group in its wire format."""
-    packed: bytes = msgpack.packb((number, outcomes))
-    return packed
+    return PACKERS.pack((number, outcomes))
 
 
 def unpack_outcomes(data: bytes | memoryview) -> tuple[int, list[Outcome]]:
     """Return the answer to a group from the wire."""
     number, outcomes = msgpack.unpackb(data)
-    return number, [Outcome(*fields) for fields in outcomes]
+    return number, [tuple_of(Outcome, fields) for fields in outcomes]

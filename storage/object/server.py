@@ -186,14 +186,14 @@ def _refuse(txn: Transaction, prefix: bytes, ask: PutObject, place: _Place) -> O
         refusal = _refuse_client(txn, prefix, ask, place)
         if refusal is not None:
             return refusal
-    held, at_s = place.held, ask.record.changed_s
+    held = place.held
     is_bypassed = ask.authority == Authority.BYPASS
     if held is None or ask.authority == Authority.MAJORITY:
         return None
     is_same_version = (ask.record.write_id, ask.record.created) == (held.write_id, held.created)
     if is_same_version and ask.record.is_data and not is_same_payload(ask.record, held):
         return None  # a transition removes no version
-    if protects(held.system, at_s, bypass_governance=is_bypassed):
+    if protects(held.system, ask.record.changed_s, bypass_governance=is_bypassed):
         _LOCKED.reached()
         return Outcome(Status.LOCKED)
     return None

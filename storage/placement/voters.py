@@ -337,11 +337,16 @@ def _differences(
     return [found[pair] for pair in pairs]
 
 
+_CACHED_POWER_MAX = 16
+"""Up to this power, the first two bytes of a hash determine its partition."""
+
+
 class _Voters:
     def __init__(self, ring: Ring, count: int | None = None) -> None:
         self._ring = ring
         self._count = count
-        self._known: dict[bytes, tuple[int, ...]] = {}
+        self._known: dict[int, tuple[int, ...]] = {}
+        self._spare_bits = max(_CACHED_POWER_MAX - ring.power, 0)
         self._ranges: OfRanges | None = None
         self._newcomers = _nobody(ring.partitions)
         self._copies: tuple[int, ...] = ()
@@ -380,11 +385,11 @@ class _Voters:
         return self._ranges
 
     def of(self, name_hash: bytes) -> tuple[int, ...]:
-        leading = name_hash[:2]
+        leading = (name_hash[0] << 8 | name_hash[1]) >> self._spare_bits
         voters = self._known.get(leading)
         if voters is None:
             voters = self._of_partition(self._ring.partition(name_hash))
-            if self._ring.power <= 8 * len(leading):  # these two bytes determine the partition
+            if self._ring.power <= _CACHED_POWER_MAX:
                 self._known[leading] = voters
         return voters
 

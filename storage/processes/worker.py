@@ -35,7 +35,7 @@ from atoll.roles import RoleContext
 from atoll.status import MEASURES, NOTES
 from atoll.ticking import is_idle
 from atoll.world import Listener, Stream, wall_s
-from atoll.world.direct import DirectDisk
+from atoll.world.direct import DirectDisk, SpareMemory
 from atoll.world.real import SocketListener
 from native.front import STATUSES, Tally
 from storage.administration.calls import administration_handlers
@@ -106,7 +106,8 @@ async def main(context: RoleContext) -> None:
     await fail_deadly(context)
     if config[ProcessSettings].large_pages:
         extend_heap()
-    disk = DirectDisk() if config[DeviceSettings].direct_writes else world.disk
+    direct = DirectDisk(has_memory=SpareMemory(world.clock).is_ample)
+    disk = direct if config[DeviceSettings].direct_writes else world.disk
     async with open_node(replace(world, disk=disk), context.data, config, context.index) as node:
         trail = AuditTrail(node.store, node.epochs, world)
         site, usage = _site(context, node), None

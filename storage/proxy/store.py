@@ -113,10 +113,10 @@ class Store:
         self._placement = placement
         context = EngineContext(world, clock, hasher, placement, voters, settings, self.time)
         self.records = records = assemble(context, lambda: self.features.is_active(PACKS))
-        self.payloads = StoredPayloads(context, lambda: self.features.is_active(PACKS))
+        self.payloads = StoredPayloads(context, lambda one: self.features.is_active(one))
         self.lease_terms = LeaseTerms(context, lambda: self.features)
         self.containers = Containers(records, self.lease_terms)
-        self.accounts = Accounts(context, records.containers, self.containers)
+        self.accounts = Accounts(context, records.containers, self.containers, self.lease_terms)
         self.moves = MoveFollower(self.containers, settings.attempts_max)
         self.objects = Objects(records, self.payloads, self.moves)
         self._tier_reader = TierReader(placement, self.containers, self.objects, self.restore)

@@ -63,8 +63,9 @@ class UploadMode(IntEnum):
     """What a device does with a payload besides storing it. The numbers are sent to other nodes."""
 
     HASHED = 0
-    """It computes the BLAKE3, by which the sender verifies a copy."""
+    """It computes the BLAKE3, by which the sender verifies a copy. It is `UNCACHED` too."""
     PLAIN = 1
+    """It keeps the payload in the page cache while memory is free."""
     UNCACHED = 2
     """It may bypass the page cache, which saves CPU time and makes the first read slower."""
 

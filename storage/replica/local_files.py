@@ -186,7 +186,7 @@ class LocalUpload:
                 self._close()
 
     def _create(self) -> PayloadWriter:
-        is_hashed, is_cached = self._mode is UploadMode.HASHED, self._mode != UploadMode.UNCACHED
+        is_hashed, is_cached = self._mode is UploadMode.HASHED, self._mode is UploadMode.PLAIN
         return self._payloads.create(self._write_id, is_hashed=is_hashed, is_cached=is_cached)
 
     def abandon(self) -> None:

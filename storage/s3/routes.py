@@ -22,15 +22,6 @@ class Route(NamedTuple):
     handler: Handler | None
 
 
-_TESTS: Mapping[Variant, Callable[[Mapping[bytes, bytes], Parameters], bool]] = {
-    Variant.PLAIN: lambda headers, parameters: True,
-    Variant.COPY: lambda headers, parameters: b"x-amz-copy-source" in headers,
-    Variant.V2: lambda headers, parameters: parameters.get("list-type") == "2",
-    Variant.EVENTS: lambda headers, parameters: "events" in parameters,
-    Variant.ID: lambda headers, parameters: "id" in parameters or "annotationName" in parameters,
-}
-
-
 class Routes:
     """All routes.
 
@@ -70,10 +61,10 @@ class Routes:
                 raise S3Error("NotImplemented")
             resource_type = subresource.upper() or level.name
             raise S3Error("MethodNotAllowed", Method=method, ResourceType=resource_type)
-        if len(routes) == 1:
-            return routes[0]
-        headers = request.headers
-        return next(one for one in routes if _TESTS[one.operation.variant](headers, parameters))
+        for route in routes[:-1]:
+            if _selects(request, route.operation.variant):
+                return route
+        return routes[-1]  # the plain variant, if there are several
 
     def methods(self, level: Level, subresource: str) -> list[str]:
         """Return the methods that a sub-resource supports at a level."""
@@ -82,6 +73,17 @@ class Routes:
             for operation in OPERATIONS
             if operation.level is level and operation.subresource == subresource
         ]
+
+
+def _selects(request: Request, variant: Variant) -> bool:
+    if variant is Variant.COPY:
+        return b"x-amz-copy-source" in request.headers
+    parameters = request.parameters
+    if variant is Variant.V2:
+        return parameters.get("list-type") == "2"
+    if variant is Variant.EVENTS:
+        return "events" in parameters
+    return variant is Variant.PLAIN or "id" in parameters or "annotationName" in parameters
 
 
 def _subresource(parameters: Parameters) -> str:

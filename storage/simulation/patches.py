@@ -1,11 +1,14 @@
-"""Temporary replacements of functions, for planted bugs and their scenarios."""
+"""Temporary replacements of functions and constants, for planted bugs and scenarios."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
+from importlib import import_module
 from typing import Any
+
+import trio
 
 from atoll.errors import OperatorError
 
@@ -52,3 +55,14 @@ class Patch:
             yield
         finally:
             setattr(self.owner, self.name, held)
+
+
+async def replace_constants(values: dict[str, dict[str, int]]) -> None:
+    """Replace constants, by module of `storage`, until cancelled."""
+    modules = {import_module(f"storage.{name}"): values[name] for name in values}
+    with ExitStack() as stack:
+        for module, constants in modules.items():
+            for constant, value in constants.items():
+                stack.callback(setattr, module, constant, getattr(module, constant))
+                setattr(module, constant, value)
+        await trio.sleep_forever()

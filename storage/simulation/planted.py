@@ -95,6 +95,7 @@ from storage.simulation.scenarios import (
     RACES,
     REVIVALS,
     SHARDED,
+    SHORTCUTS,
     SMALL,
     VERSIONS,
     WATCHED_HEALTH,
@@ -113,6 +114,7 @@ from storage.simulation.shard_bugs import (
     trust_map,
 )
 from storage.simulation.sites import bugs as site_bugs
+from storage.simulation.write_shortcuts import IGNORED_EARLY_FAILURE, UNSYNCED_REST
 from storage.sites import change_feed, follower
 from storage.writer.compaction import Compaction
 from storage.writer.writer import Writer
@@ -305,6 +307,16 @@ BUGS = {
         "a failed sync of a pack is repeated, and then believed",
         (Patch(PackAppender, "sync", _sync_again),),
         (ALONE, FILES, suffering(FAILED_SYNC, rate=0.1)),
+    ),
+    "unsynced-rest": Bug(
+        "the sync of an early write is taken for that of its whole entry",
+        UNSYNCED_REST,
+        (ALONE, SHORTCUTS, CHURN, POWER_CUTS),
+    ),
+    "failed-early-sync": Bug(
+        "an entry relies on an early write whose sync has failed",
+        IGNORED_EARLY_FAILURE,
+        (ALONE, SHORTCUTS, CHURN, suffering(FAILED_SYNC, rate=0.3)),
     ),
     "unsynced-move": Bug(
         "compaction does not sync its copies",

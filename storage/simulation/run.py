@@ -46,6 +46,7 @@ from storage.simulation.stalls import Stalls
 from storage.simulation.transitions import Transitions
 from storage.simulation.trash_watch import TrashWatch
 from storage.simulation.workload import Client, count_clients, draw_mixture
+from storage.simulation.write_shortcuts import WriteShortcuts
 from storage.simulation.wrong_rows import AuditWatch, WrongRows
 
 DAYS = 2
@@ -94,6 +95,7 @@ ACTIVITIES: tuple[type[Activity], ...] = (
     Revocations,
     HealthWatch,
     SmallPages,
+    WriteShortcuts,
 )
 """All that a run may have besides its plain clients, machine faults and device operators."""
 

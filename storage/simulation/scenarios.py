@@ -26,6 +26,7 @@ from storage.simulation.health_watch import HealthWatch
 from storage.simulation.network import Internet
 from storage.simulation.patches import Patch, Real
 from storage.simulation.workload import PAUSES_S_MAX, Mixture
+from storage.simulation.write_shortcuts import WriteShortcuts
 
 
 def _drawn(is_wanted: Callable[[Mixture, Shape], bool]) -> Patch:
@@ -119,6 +120,7 @@ CHANGES = suffering("an operator changes the devices")
 LATE_CONNECTIONS = delayed(Peers, "run", before_s=5.0)
 """As on a busy machine: a keeper counts copies before it has reached the other nodes."""
 WATCHED_HEALTH = Patch(storage.simulation.run, "draw_activities", lambda *_: [HealthWatch])
+SHORTCUTS = Patch(storage.simulation.run, "draw_activities", lambda *_: [WriteShortcuts])
 EMPTIED = suffering("a device is emptied")
 POWER_CUTS = suffering("power goes out at a step", rate=0.002)
 FREQUENT_CHECKPOINTS = Patch(Checkpoints, "prepare", lambda _, checkpoints: checkpoints.make())

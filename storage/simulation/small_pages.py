@@ -6,12 +6,8 @@ refers to some data, and delete it.
 
 from __future__ import annotations
 
-from contextlib import ExitStack
-from importlib import import_module
-
-import trio
-
 from storage.simulation.activity import Activity, RunContext
+from storage.simulation.patches import replace_constants
 
 SHARE = 0.2
 LIMITS: dict[str, dict[str, int]] = {
@@ -43,7 +39,6 @@ LIMITS: dict[str, dict[str, int]] = {
     "updater.unlisted": {"NAMES_MAX": 2},
 }
 """The constants to replace, by module of `storage`. A module that imports one has its own entry."""
-_MODULES = {name: import_module(f"storage.{name}") for name in LIMITS}
 
 
 class SmallPages(Activity):
@@ -56,9 +51,4 @@ class SmallPages(Activity):
 
     async def background(self) -> None:
         """Replace the constants until cancelled."""
-        with ExitStack() as stack:
-            for name, module in _MODULES.items():
-                for constant, value in LIMITS[name].items():
-                    stack.callback(setattr, module, constant, getattr(module, constant))
-                    setattr(module, constant, value)
-            await trio.sleep_forever()
+        await replace_constants(LIMITS)

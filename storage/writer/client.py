@@ -13,6 +13,7 @@ from atoll.ticking import rest
 from atoll.world import Stream, World
 from storage.model.attachments import detach
 from storage.model.mutation import Mutation, Outcome, pack_group, unpack_outcomes
+from storage.writer.early_writes import LastHint
 from storage.writer.frame import FrameDecoder, FrameError, frame, frame_before
 from storage.writer.outgoing import Outgoing
 
@@ -76,6 +77,7 @@ class DiskClient:
         self._calls: dict[int, tuple[float, OnResult]] = {}  # each with its deadline
         self._number = 0
         self._outgoing = Outgoing()
+        self._last_hint = LastHint()
         self._is_alone = True
         self._connected = trio.Event()
         self._lost = math.inf
@@ -100,7 +102,7 @@ class DiskClient:
             finally:
                 self._connected = trio.Event()
                 self._lost = trio.current_time()
-                self._outgoing = Outgoing()
+                self._outgoing, self._last_hint = Outgoing(), LastHint()
                 for number in list(self._calls):
                     self._end(
                         number, CommitUnknownError(f"the connection to {self._address} broke")
@@ -178,7 +180,7 @@ class DiskClient:
         self, group: Sequence[Mutation], deadline: float, on_result: OnResult, is_alone: bool
     ) -> int:
         self._number += 1
-        bare, image = detach(group)
+        bare, image = detach(self._last_hint.shorten(group))
         body = pack_group(self._number, bare)
         data = frame_before(body, len(image)) if image else frame(body)
         self._outgoing.post(data, image, is_last=is_alone and not self._calls)

@@ -60,6 +60,7 @@ from storage.model.mutation import (
     WithdrawEvent,
     WithdrawObject,
     WithdrawRow,
+    WriteEarly,
 )
 from storage.model.sums import ring_key
 
@@ -141,6 +142,7 @@ SERVERS: dict[type, Callable[[Transaction, Any], Decision]] = {
     WithdrawEvent: _withdraw_event,
     UpdateChangeLog: _update_change_log,
     LogVersions: lambda _txn, _ask: Decision(ACCEPTED),  # the writer logs what is accepted
+    WriteEarly: lambda _txn, _ask: Decision(ACCEPTED),  # a busy disk ignores the hint
     PutFragment: storage.object.fragment_server.put,
     PackFragment: storage.object.fragment_server.put_packed,
     DropFragments: storage.object.fragment_server.drop,

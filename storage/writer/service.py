@@ -18,6 +18,7 @@ from atoll.world import Listener, Stream, World
 from storage.device.timing import DiskTimer
 from storage.model.attachments import attach
 from storage.model.mutation import GROUP_SIZE_BYTES_MAX, Mutation, pack_outcomes, unpack_group
+from storage.writer.early_writes import LastHint
 from storage.writer.frame import FrameDecoder, FrameError, frame, split_frame
 from storage.writer.outgoing import Outgoing
 from storage.writer.writer import Writer
@@ -127,13 +128,14 @@ class DiskService:
                 await stream.aclose()
 
     async def _receive_groups(self, stream: Stream, answers: Outgoing) -> None:
-        decoder = FrameDecoder(GROUP_SIZE_BYTES_MAX)
+        decoder, last_hint = FrameDecoder(GROUP_SIZE_BYTES_MAX), LastHint()
         while data := await stream.receive():
             for body in decoder.feed(data):
                 try:
                     packed, image = split_frame(body)
                     number, group = unpack_group(packed)
-                    group = attach(group, image) if image else group
+                    if image:
+                        group = last_hint.restore(attach(group, image))
                 except (ValueError, TypeError, IndexError) as error:
                     raise FrameError(f"no group of mutations: {error}") from error
                 self._waiting.append(_Waiting(answers, number, group, len(body)))

@@ -55,6 +55,7 @@ from storage.model.shards import is_shard
 from storage.model.timestamp import DRIFT_MS_MAX
 from storage.model.trash import read_totals
 from storage.writer.compaction import URGENT_LEVEL, Compaction
+from storage.writer.early_writes import EarlyWriter, lone_hint
 from storage.writer.servers import SERVERS
 from storage.writer.trash_expiry import TrashExpiry
 
@@ -66,6 +67,7 @@ URGENT_MS_MAX = 2000
 """How long a batch waits for compaction on a full disk."""
 
 
+_FULL = Outcome(Status.FULL)
 _GROWING = (PutFragment, PackFragment, PutStretch, PutRows)
 
 
@@ -210,6 +212,7 @@ class Writer:
         self.has_orphans = False
         self.revoked_keys: RevokedKeys = tuple
         self.appender = appender or PackAppender(payloads)
+        self._early = EarlyWriter(self.appender, self._now_ms)
         self.compaction = Compaction(index, payloads, self.appender, self.transact, self._make_room)
         self._total_bytes = payloads.disk.total_bytes(payloads.root)
         spare_bytes = int(self._total_bytes * SHORT_OF_SPACE_RATIO)
@@ -249,8 +252,12 @@ class Writer:
         Raises:
             IndexFailedError: the outcome is unknown and the device has to be failed.
         """
+        if (hint := lone_hint(groups)) is not None:
+            if self.has_available(SHORT_OF_SPACE_RATIO):
+                self._early.write(hint)
+            return [[ACCEPTED]]
         verdicts: dict[int, Outcome] = {}
-        full, room_bytes = Outcome(Status.FULL), self._room_for(groups)
+        full, room_bytes = _FULL, self._room_for(groups)
         is_index_full = self._index.is_nearly_full()
         if is_index_full or room_bytes < self._reserve_bytes:
             verdicts = {n: full for n, group in enumerate(groups) if not frees_space(group)}

@@ -119,7 +119,7 @@ class Cluster(ExitStack):
         layout = {
             "server.listen": f"{host}:0",
             "server.nodes": node_count,
-            "device.count": 1,
+            "device.count": 1 if node_count > 1 else 3,
             "placement.policies": POLICIES,
         }
         path = self.site.folder.config_file

@@ -88,6 +88,16 @@ def test_native_reads(tmp_path):
 
 
 @pytest.mark.long
+def test_early_writes(tmp_path, monkeypatch):
+    """They need a single node, large payloads, and packs that hold several of those."""
+    monkeypatch.setattr("tests.model_checker.writes.SIZES_BYTES", (200, 70_000, 600_000, 2**20))
+    with Cluster(tmp_path) as cluster:
+        cluster.current_flags = ()
+        cluster.start(1)
+        Run(cluster, FIRST_SEED, batch=10).check([no_fault, no_fault])
+
+
+@pytest.mark.long
 def test_slow_nodes(tmp_path):
     with Cluster(tmp_path) as cluster:
         cluster.start(3)

@@ -186,10 +186,11 @@ class Commits:
     async def write(self, groups: Mapping[int, Sequence[Mutation]], tallies: list[Tally]) -> Votes:
         """Send each device its group."""
         with Waiting("commits") as wait:
-            if len(groups) > 1 or (groups and together(tallies) is not Verdict.WAIT):
+            verdict = together(tallies) if len(groups) <= 1 else None
+            if verdict is None or (groups and verdict is not Verdict.WAIT):
                 votes = await self._collect(groups, _Collector(tallies, groups, self._stragglers))
             else:
-                votes = Votes(together(tallies))
+                votes = Votes(verdict)
                 for number, group in groups.items():  # a single group needs no timer
                     _count(votes, tallies, number, await self._commit(number, group))
             if votes.verdict is Verdict.ENOUGH and votes.answers:

@@ -32,6 +32,7 @@ class Leased(IntEnum):
     KEYS = 0
     """Access keys and everything that determines their rights."""
     BUCKETS = 1
+    ACCOUNTS = 2
 
 
 class LeaseNotice:

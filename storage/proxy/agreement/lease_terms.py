@@ -1,4 +1,4 @@
-"""Decides when access keys and unreplicated containers may be leased, and who waits for that.
+"""Decides when access keys and unreplicated records may be leased, and who waits for that.
 
 Releases up to 0.4.0 lease neither, and change them without waiting. So these leases need the
 cluster feature `GRANTS`.
@@ -43,8 +43,8 @@ class LeaseTerms:
         )
 
     def begin_grants(self) -> bool:
-        """Do `begin` for all kinds of records, because a grant rests on a key and on a bucket."""
-        return all(map(self.begin, Leased))
+        """Do `begin` for the records that a grant rests on."""
+        return self.begin(Leased.KEYS) and self.begin(Leased.BUCKETS)
 
     async def run_out(self, kind: Leased = Leased.KEYS, *, is_replicated: bool = False) -> None:
         """Wait until no process relies on a record that was replaced before now.

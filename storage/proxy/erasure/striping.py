@@ -71,7 +71,9 @@ class Striping:
         write_id: bytes,
         uses_packs: bool = False,
         committers: Collection[int] = (),
+        mode: UploadMode = UploadMode.UNCACHED,
     ) -> None:
+        self._mode = mode
         self._uses_packs = uses_packs
         self._committers = committers
         self._context = context
@@ -116,7 +118,7 @@ class Striping:
 
         async def create(device: Replica) -> Upload:
             with trio.move_on_after(STAND_IN_S):
-                return await device.create_payload(name, UploadMode.UNCACHED)
+                return await device.create_payload(name, self._mode)
             raise ReplicaFailedError(device.number, "is silent")
 
         return await self._with_handoffs(number, create)

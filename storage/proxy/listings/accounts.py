@@ -31,11 +31,14 @@ from storage.model.reserved import SYSTEM_ACCOUNT, bucket_of_payloads
 from storage.model.row import MODIFIED, TIER_BYTES, Counters, Row
 from storage.model.shards import is_shard, root_name
 from storage.model.timestamp import ZERO, ClockDriftError, Timestamp, milliseconds
+from storage.proxy.agreement.busy_leases import BusyLeases
 from storage.proxy.agreement.capacity import NEW_DATA, Capacity
 from storage.proxy.agreement.coalescing import Coalescing
 from storage.proxy.agreement.commits import Votes
 from storage.proxy.agreement.container_registers import ContainerRegisters
 from storage.proxy.agreement.context import EngineContext
+from storage.proxy.agreement.lease_notice import Leased
+from storage.proxy.agreement.lease_terms import LeaseTerms
 from storage.proxy.agreement.leases import Leases, run_out
 from storage.proxy.agreement.quorum import Verdict, in_majority, majority
 from storage.proxy.agreement.request_scope import request_time
@@ -55,7 +58,11 @@ class Accounts:
     """The accounts of a store."""
 
     def __init__(
-        self, context: EngineContext, registers: ContainerRegisters, containers: Containers
+        self,
+        context: EngineContext,
+        registers: ContainerRegisters,
+        containers: Containers,
+        lease_terms: LeaseTerms,
     ) -> None:
         self._clock = context.clock
         self._hasher = context.hasher
@@ -66,6 +73,10 @@ class Accounts:
         self._settings = context.settings
         self._questions = Coalescing(self._newest)
         self._leases = Leases(self.find)
+        self._lease_terms = lease_terms
+        self._busy: BusyLeases[str, AccountRecord] = BusyLeases(
+            lease_terms, Leased.ACCOUNTS, lambda _: True
+        )
 
     async def find(self, account: str) -> AccountRecord | None:
         """Return a living account's record, or None."""
@@ -78,9 +89,13 @@ class Accounts:
         For quotas: each upload needs it, and a change of quotas is acknowledged only once all
         processes know it.
         """
+        at = request_time()
+        record = self._busy.valid(account, at) or self._leases.valid(account, at)
+        if record is not None:
+            return record
         if len(self._placement.account(self._hasher(account))) == 1:
-            return await self.find(account)
-        return await self._leases.record(account, request_time())
+            return await self._busy.read(account, partial(self.find, account))
+        return await self._leases.record(account, at)
 
     def is_expired(self, account: str, at: float) -> bool:
         """Tell whether the lease on an account had expired at a time."""
@@ -175,9 +190,14 @@ class Accounts:
                 RECORD_VERSION, account, own_id, generation, now, now, ZERO, stamp(values, now)
             )
         await self._write(record)
-        is_leased = held is not None and len(self._placement.account(self._hasher(account))) > 1
-        if is_leased and any(name.startswith(ACCOUNT_QUOTAS) for name in values):
+        if held is not None and any(name.startswith(ACCOUNT_QUOTAS) for name in values):
+            await self._let_leases_run_out(account)
+
+    async def _let_leases_run_out(self, account: str) -> None:
+        if len(self._placement.account(self._hasher(account))) > 1:
             await run_out()
+        else:
+            await self._lease_terms.run_out(Leased.ACCOUNTS)
 
     async def _prepare_update(self, account: str) -> AccountRecord | None:
         """Return an account's newest record; raise StoreFullError if it cannot be replaced."""
@@ -201,8 +221,7 @@ class Accounts:
             raise AccountMissingError(account)
         await self._collect(self._hasher(account))
         await self._write(held._replace(deleted=self._now(held)))
-        if len(self._placement.account(self._hasher(account))) > 1:
-            await run_out()  # until all processes refuse new objects
+        await self._let_leases_run_out(account)  # until all processes refuse new objects
 
     def _now(self, held: AccountRecord | None) -> Timestamp:
         """Draw a timestamp that is newer than that of the present record."""

@@ -40,6 +40,7 @@ from storage.model.timestamp import ZERO, Timestamp
 from storage.model.version_rows import VersionEntry, VersionQuery, versions_id
 from storage.placement.voters import of_hash
 from storage.proxy.agreement.ballots import OutvotedError
+from storage.proxy.agreement.busy_leases import BusyLeases
 from storage.proxy.agreement.container_registers import DELETION
 from storage.proxy.agreement.key_locks import KeyLocks
 from storage.proxy.agreement.lease_notice import Leased
@@ -72,6 +73,9 @@ class Containers:
         self._late_rows = records.writes.late_rows
         self._router = records.router
         self._leases = records.router.leases
+        self._busy: BusyLeases[bytes, ContainerRecord] = BusyLeases(
+            lease_terms, Leased.BUCKETS, lambda record: BUCKET_OWNER in record.metadata
+        )
         self._reader = ShardReader(records, self.find, self.recent)
 
     # reading
@@ -92,10 +96,17 @@ class Containers:
     async def recent(
         self, account: str, container: str, at: float | None = None
     ) -> ContainerRecord | None:
-        """Return what `find` does, from a lease that is valid at a time, by default now."""
+        """Return what `find` does, from a lease that is valid at a time, by default now.
+
+        A record with one voter is leased only for requests, which pass a time.
+        """
         name_hash = self._hasher(account, container)
         if len(self._placement.container(name_hash)) == 1:
-            return await self.find(account, container)
+            if at is None:
+                return await self.find(account, container)
+            return self._busy.valid(name_hash, at) or await self._busy.read(
+                name_hash, partial(self.find, account, container)
+            )
         try:
             return await self._leases.record(name_hash, at)
         except UnavailableError as error:
@@ -117,8 +128,8 @@ class Containers:
     async def _let_leases_run_out(self, name_hash: bytes, before: ContainerRecord | None) -> None:
         """Wait until no request uses the record that was replaced.
 
-        Grants rest only on buckets, and requests lease only records with several voters. So the
-        step that makes a new container a bucket does not wait for grants.
+        Of the records with a single voter, only those of buckets have grants or leases. So the step
+        that makes a new container a bucket does not wait for those.
         """
         is_replicated = len(self._placement.container(name_hash)) > 1
         if before is not None and BUCKET_OWNER in before.metadata:

@@ -24,6 +24,7 @@ from storage.model.object import (
     State,
     Where,
 )
+from storage.model.reserved import SYSTEM_ACCOUNT
 from storage.model.row import STORAGE_CLASS
 from storage.model.tiers import new_tier_object, pointing_to
 from storage.model.timestamp import ZERO, Timestamp, seconds
@@ -47,6 +48,7 @@ from storage.proxy.quotas.quotas import Charge, Quotas
 from storage.proxy.registers.recorder import Judge
 from storage.proxy.registers.records import Records
 from storage.proxy.registers.writes import Target
+from storage.replica.interface import UploadMode
 
 _INLINE: Final = Location(Where.INLINE)
 _OF_ANOTHER_WRITE: Final = (FRAGMENTS, LINEAGE, PAYLOAD, REFUNDED, TIER)
@@ -119,32 +121,47 @@ class Puts:
         size_bytes = new.size_bytes if is_plain else 0
         charge = await self._quotas.charge(container, size_bytes, is_transition=is_transition)
 
-        async with charge:
+        with charge:
             judge = charge.guard(judge)
             write_id = write_id or self._clock.now()
             payloads = self._payloads
             inline_bytes_max = payloads.inline_bytes_max(target.name)
-            files = payloads.spread(target.name, write_id, new.size_bytes, target.container_voters)
+            files: Spread | None = None
             try:
                 # Transfer: a small body stays in memory, a large one goes to unnamed files.
                 body = charge.meter(new.body) if is_plain else new.body
-                intake = await payloads.intakes.take(body, files, new.size_bytes, inline_bytes_max)
+                if new.size_bytes is not None and new.size_bytes <= inline_bytes_max:
+                    intake = await payloads.intakes.take_small(body, new.size_bytes)
+                else:
+                    files = self._spread(new, target, write_id)
+                    intake = await payloads.intakes.take(
+                        body, files, new.size_bytes, inline_bytes_max
+                    )
                 record = _describe(new, write_id, intake)
                 if new.graft is not None:
                     record = new.graft.apply(record)
 
                 # Decide: the devices take record and row together, if the condition still holds.
-                if intake.inline is None:
+                if files is not None and intake.inline is None:
                     return await self._decide_on_files(new, target, record, judge, charge, files)
                 await keep_step()
                 await charge.confirm(record.counted_size_bytes)
+                payload = intake.inline or b""
                 if new.graft is not None:
-                    return await self._grafts.store(target, record, new.graft, None, intake.inline)
+                    return await self._grafts.store(target, record, new.graft, None, payload)
                 return await self._recorder.store(
-                    target, record, judge, new.versioned, payload=intake.inline
+                    target, record, judge, new.versioned, payload=payload
                 )
             finally:
-                files.abandon()
+                if files is not None:
+                    files.abandon()
+
+    def _spread(self, new: NewObject, target: Target, write_id: Timestamp) -> Spread:
+        is_internal = new.container.account == SYSTEM_ACCOUNT  # such as the segments of volumes
+        mode = UploadMode.UNCACHED if is_internal else UploadMode.PLAIN
+        return self._payloads.spread(
+            target.name, write_id, new.size_bytes, target.container_voters, mode
+        )
 
     async def _encrypted(self, new: NewObject) -> NewObject:
         if not await self._encryption.is_needed(new.container, new.attributes):
@@ -164,7 +181,7 @@ class Puts:
     ) -> ObjectRecord:
         """Store the payload in another policy, then a record that points to it."""
         charge = await self._quotas.charge(target.container, 0)  # the tier object has the bytes
-        async with charge:
+        with charge:
             write_id, account = write_id or self._clock.now(), new.container.account
             owner = _describe(new._replace(body=BytesBody(), etag=None), write_id, Intake())
             if new.graft is not None:

@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Final
 
+from atoll.features import ReleaseFeature
 from storage.device.pack_format import PACKED_BYTES_MAX
+from storage.model.features import EARLY_WRITES, PACKS
 from storage.model.fragments import map_of
+from storage.model.mutation import WriteEarly
 from storage.model.object import ObjectRecord
 from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.name import Name
@@ -18,16 +22,19 @@ from storage.proxy.payloads.copies import Copies, Spread
 from storage.proxy.payloads.packed_copies import PackedCopies
 from storage.proxy.payloads.reading import OpenPayload
 from storage.proxy.payloads.upload import Intakes
+from storage.replica.interface import UploadMode
 from storage.replica.local import LocalReplica
 
 UNCODED_BYTES_MAX: Final = 16 * 1024
+EARLY_BYTES_MIN = 512 * 1024
+"""A smaller payload is hashed in less time than an additional message and sync take."""
 
 
 class StoredPayloads:
     """The stored payloads of a store.
 
     Args:
-        uses_packs: returns whether the cluster feature `packs` is active.
+        is_active: returns whether a cluster feature is active.
 
     Attributes:
         intakes: takes in new payloads.
@@ -35,8 +42,9 @@ class StoredPayloads:
         restore: looks for missing fragments in the trash.
     """
 
-    def __init__(self, context: EngineContext, uses_packs: Callable[[], bool] = bool) -> None:
-        self._uses_packs = uses_packs
+    def __init__(self, context: EngineContext, is_active: Callable[[ReleaseFeature], bool]) -> None:
+        self._is_active = is_active
+        self._uses_packs: Callable[[], bool] = partial(is_active, PACKS)
         self.restore: RestoreFragments | None = None
         self._collected_bytes = 0
         self._context = context
@@ -53,21 +61,35 @@ class StoredPayloads:
         write_id: bytes,
         size_bytes: int | None = None,
         row_voters: tuple[int, ...] = (),
+        mode: UploadMode = UploadMode.UNCACHED,
     ) -> Spread:
         """Return the writer of a large payload. No device is contacted before a write.
 
         Args:
             size_bytes: the announced size, from a caller that passes `Published.image` on.
             row_voters: the devices that will get the listing row.
+            mode: `PLAIN` if the payload may be read soon.
         """
         context, policy = self._context, self._placement.erasure(name.policy)
         if policy is not None:
             committers = (*name.voters, *row_voters)
-            return Striping(context, policy, name, write_id, self._uses_packs(), committers)
+            return Striping(context, policy, name, write_id, self._uses_packs(), committers, mode)
         if size_bytes and self._may_pack(name, size_bytes):
             self._collected_bytes += size_bytes
-            return PackedCopies(name, size_bytes, self._release)
-        return Copies(context, name, write_id)
+            is_alone = self._collected_bytes == size_bytes
+            is_early = is_alone and size_bytes >= EARLY_BYTES_MIN
+            write_early = partial(self._write_early, name, write_id) if is_early else None
+            return PackedCopies(name, size_bytes, self._release, write_early)
+        return Copies(context, name, write_id, mode)
+
+    def _write_early(self, name: Name, write_id: bytes, payload: memoryview) -> None:
+        """Send a payload ahead of its record, unless the write waits for another node anyway."""
+        replicas = [self._voters.replicas.get(number) for number in name.voters]
+        local = [one for one in replicas if isinstance(one, LocalReplica)]
+        if len(local) == len(replicas) and self._is_active(EARLY_WRITES):
+            deadline_s = self._context.settings.write_deadline_s
+            for replica in local:
+                replica.start_commit([WriteEarly(write_id, payload)], deadline_s, lambda _: None)
 
     def _may_pack(self, name: Name, size_bytes: int) -> bool:
         """Return whether copies may travel with their record.

@@ -64,9 +64,12 @@ class Spread(Protocol):
 class Copies:
     """Writes whole copies of a payload to several devices; a majority is enough."""
 
-    __slots__ = ("_devices", "_digest", "_name", "_uploads", "_voters", "_write_id")
+    __slots__ = ("_devices", "_digest", "_mode", "_name", "_uploads", "_voters", "_write_id")
 
-    def __init__(self, context: EngineContext, name: Name, write_id: bytes) -> None:
+    def __init__(
+        self, context: EngineContext, name: Name, write_id: bytes, mode: UploadMode
+    ) -> None:
+        self._mode = mode
         self._voters = context.voters
         self._name = name
         self._write_id = write_id
@@ -80,7 +83,7 @@ class Copies:
         known = self._voters.replicas
         self._devices[:] = [known[number] for number in self._name.voters if number in known]
         await self._uploads.begin(
-            lambda number: self._devices[number].create_payload(self._write_id, UploadMode.PLAIN)
+            lambda number: self._devices[number].create_payload(self._write_id, self._mode)
         )
 
     async def write(self, piece: memoryview) -> None:

@@ -19,9 +19,17 @@ class PackedCopies:
     Args:
         size_bytes: the announced size.
         release: is called with that size once the memory is free again.
+        write_early: gets the payload before it is hashed, if it comes in one piece.
     """
 
-    def __init__(self, name: Name, size_bytes: int, release: Callable[[int], None]) -> None:
+    def __init__(
+        self,
+        name: Name,
+        size_bytes: int,
+        release: Callable[[int], None],
+        write_early: Callable[[memoryview], None] | None = None,
+    ) -> None:
+        self._write_early = write_early
         self._name = name
         self._size_bytes = size_bytes
         self._release = release
@@ -33,6 +41,8 @@ class PackedCopies:
         self._pieces.append(piece)
         if sum(map(len, self._pieces)) > self._size_bytes:
             raise BodyIncompleteError(f"the body has more than {self._size_bytes} bytes")
+        if self._write_early is not None and len(piece) == self._size_bytes:
+            self._write_early(piece)
 
     def end(self) -> None:
         """Compute the digest."""

@@ -112,14 +112,9 @@ class Charge:
         self._limited: list[_Limited] = []
         self._is_sent = False
 
-    async def begin(self, size_bytes: int) -> None:
-        """Find the quotas that apply, and take what is known to be needed.
-
-        Raises:
-            QuotaExceededError: too little is left.
-            UnavailableError: too few replicas answer.
-        """
-        self._limited = await self._quotas.find(self._container, self._is_transition)
+    async def begin(self, limited: list[_Limited], size_bytes: int) -> None:
+        """Take what is known to be needed from the quotas that apply; see `Quotas.charge`."""
+        self._limited = limited
         try:
             await self._cover(size_bytes)
         except BaseException:
@@ -164,7 +159,8 @@ class Charge:
         """
         if self._quotas.now_s() - self._began_s > LOOK_AGAIN_S:
             await self._look_again()
-        await self._cover_exactly(size_bytes)
+        if self._limited:
+            await self._cover_exactly(size_bytes)
 
     async def _cover_exactly(self, size_bytes: int) -> None:
         for one in self._limited:
@@ -183,10 +179,10 @@ class Charge:
             else:
                 self._limited.append(one)
 
-    async def __aenter__(self) -> Charge:
+    def __enter__(self) -> Charge:
         return self
 
-    async def __aexit__(
+    def __exit__(
         self,
         kind: type[BaseException] | None,
         error: BaseException | None,
@@ -235,7 +231,8 @@ class Quotas:
             UnavailableError: too few replicas answer.
         """
         charge = Charge(self, container, self.now_s(), is_transition)
-        await charge.begin(size_bytes or 0)
+        if limited := await self.find(container, is_transition):
+            await charge.begin(limited, size_bytes or 0)
         return charge
 
     def now_s(self) -> float:
@@ -282,7 +279,7 @@ class Quotas:
         ):
             scope = Scope(bucket.account, bucket.name)
             self._add(found, scope, container_limit(bucket.values), counts_objects)
-        if account is None or occasion_now().is_reseller:
+        if account is None or not account.metadata or occasion_now().is_reseller:
             return found
         if any(name.startswith(ACCOUNT_QUOTAS) for name in account.metadata):
             for policy in (container.policy,) if is_transition else (None, container.policy):

@@ -212,11 +212,12 @@ class Recorder:
         judge = write.judge if write.is_judged and attempts.has_rounds else None
         # A round that fails would disturb others, so a write that is likely to fail reads first.
         may_fail = judge is not None and await self._passes_locally(write.target, judge) is False
-        while await attempts.need_another():
+        while attempts.failure is None or await attempts.need_another():
             try:
                 if may_fail:
                     await self.look(write.target, judge)
-                return await self._attempt(write, await attempts.ballot())
+                ballot = await attempts.ballot() if attempts.has_rounds else None
+                return await self._attempt(write, ballot)
             except Exception as error:
                 attempts.failure, may_fail = error, judge is not None
         return attempts.counted

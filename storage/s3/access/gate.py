@@ -30,6 +30,7 @@ from storage.s3.access.acl import (
 )
 from storage.s3.access.authorization import Resource
 from storage.s3.access.condition_keys import EXISTING_TAG, Circumstances, RequestKeys
+from storage.s3.access.coverage import ConstantKeys, allowed_prefix
 from storage.s3.access.decision import (
     OWNERSHIP,
     PUBLIC_BLOCK,
@@ -46,7 +47,8 @@ from storage.s3.access.explanation import Cause, Explanation, explain
 from storage.s3.access.global_keys import Situation
 from storage.s3.access.owner import canonical_id, id_of
 from storage.s3.access.publication import with_swift_grants
-from storage.s3.configuration import Configurations
+from storage.s3.access.write_grants import ACTIONS, WriteGrant, WriteGrants
+from storage.s3.configuration import Configurations, pointer_of
 from storage.s3.errors import S3Error
 from storage.s3.policy import Caller, Kind, Policy, Question, parse_policy
 from storage.s3.request import Request
@@ -96,6 +98,7 @@ class Gate:
         self._settings = settings
         self._clock = world.clock
         self._read_only = read_only
+        self._grants = WriteGrants()
 
     async def authorize(self, request: Request, action: str, resource: Resource) -> None:
         """Check that the request may perform the action.
@@ -117,8 +120,44 @@ class Gate:
             return
         if identity is not None and identity.is_reseller_admin:
             return
+        grant = self._write_grant(request, action, resource) if action in ACTIONS else None
+        if grant is not None and resource.key.startswith(grant.prefixes):
+            return
         if not await self._is_allowed(request, action, resource):
             raise S3Error("AccessDenied")
+        if grant is not None:
+            grant.decisions += 1
+            if grant.wants_proof:
+                await self._widen(grant, request, action, resource)
+
+    def _write_grant(self, request: Request, action: str, resource: Resource) -> WriteGrant | None:
+        """Return the grant that may cover a request, or None if only the policies can decide."""
+        claim, key, container = request.claim, request.access_key, resource.container
+        if claim is None or key is None or container is None or request.identity != key.identity:
+            return None
+        if resource.is_new or not resource.key or resource.key.startswith("/"):  # see `alias`
+            return None
+        scheme = request.scope.get("scheme", "")
+        return self._grants.find(claim.access_key, key, container, action, scheme)
+
+    async def _widen(
+        self, grant: WriteGrant, request: Request, action: str, resource: Resource
+    ) -> None:
+        """Add the shortest prefix of a resource's name below which the action is always allowed."""
+        key, container = grant.key, grant.container
+        stored = await self._configurations.get(container, POLICY, read_policy)
+        if stored is None and pointer_of(container, POLICY):
+            return  # a repair may bring the document back, and leave the bucket's record unchanged
+        caller = caller_of(key.identity, key.role_arn, key.arn, key.id)
+        keys = ConstantKeys(self._situation(request, caller, container))
+        question = Question(caller, action, resource.arn, keys)
+        facts = self.facts_without_object(
+            question, key, container, with_swift_grants(container, stored)
+        )
+        start = len(resource.arn) - len(resource.key)
+        length = allowed_prefix(facts, keys, start)
+        if length is not None:
+            grant.prefixes = (*grant.prefixes, resource.key[: length - start])
 
     async def explain(self, request: Request, action: str, resource: Resource) -> Explanation:
         """Return the decision of `authorize` and its cause, assuming that the object exists."""
@@ -200,8 +239,19 @@ class Gate:
         resource: Resource,
         record: ObjectRecord | None,
     ) -> Question:
-        container = resource.container
-        situation = Situation(
+        circumstances = Circumstances(
+            request,
+            self._situation(request, caller, resource.container),
+            record,
+            request.parameters.get("prefix") if resource.prefix is None else resource.prefix,
+            resource.version,
+        )
+        return Question(caller, action, resource.arn, RequestKeys(circumstances))
+
+    def _situation(
+        self, request: Request, caller: Caller, container: ContainerRecord | None
+    ) -> Situation:
+        return Situation(
             request.scope,
             caller,
             request.access_key,
@@ -210,14 +260,6 @@ class Gate:
             "" if container is None else id_of(container.account),
             self._settings.loopback_is_secure,
         )
-        circumstances = Circumstances(
-            request,
-            situation,
-            record,
-            request.parameters.get("prefix") if resource.prefix is None else resource.prefix,
-            resource.version,
-        )
-        return Question(caller, action, resource.arn, RequestKeys(circumstances))
 
     def _acl(
         self, container: ContainerRecord, action: str, record: ObjectRecord | None

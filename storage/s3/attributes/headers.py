@@ -31,6 +31,8 @@ from storage.s3.errors import Header
 from storage.s3.marks import REPLICA, REPLICATION_STATUS
 
 _CHECKSUMS: Final = {checksum_key(one): one for one in ChecksumAlgorithm}
+_CHECKSUM_HEADERS: Final = {key: header_of(one).encode("ascii") for key, one in _CHECKSUMS.items()}
+_FULL_OBJECT: Final = ChecksumType.FULL_OBJECT.value
 _PLAIN: Final = {name: name.title().encode("ascii") for name in CONTENT_HEADERS} | {
     REDIRECT: b"x-amz-website-redirect-location",
     STORAGE_CLASS: b"x-amz-storage-class",
@@ -87,8 +89,9 @@ def stored_checksums(system: Mapping[str, str]) -> list[tuple[ChecksumAlgorithm,
 def checksum_headers(system: Mapping[str, str]) -> list[Header]:
     """Return the headers of an object's checksum."""
     headers = [
-        (header_of(algorithm).encode("ascii"), text.encode("ascii"))
-        for algorithm, text in stored_checksums(system)
+        (_CHECKSUM_HEADERS[name], text.encode("ascii"))
+        for name, text in system.items()
+        if name in _CHECKSUM_HEADERS
     ]
     if headers:
         headers.append((b"x-amz-checksum-type", checksum_type(system).encode("ascii")))
@@ -119,7 +122,7 @@ def checksum_elements(system: Mapping[str, str]) -> list[tuple[str, Content]]:
 
 def checksum_type(system: Mapping[str, str]) -> str:
     """Return S3's name for the type of an object's checksum."""
-    return system.get(CHECKSUM_TYPE, ChecksumType.FULL_OBJECT.value)
+    return system.get(CHECKSUM_TYPE, _FULL_OBJECT)
 
 
 def checksum_system(checksum: Checksum | None) -> dict[str, str]:

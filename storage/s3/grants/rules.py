@@ -11,6 +11,13 @@ from storage.auth.keys import AccessKey
 from storage.model.container import UNSURE, ContainerRecord
 from storage.s3.access.authentication import find_key
 from storage.s3.access.authorization import Resource
+from storage.s3.access.coverage import (
+    SECURE_TRANSPORT,
+    ConstantKeys,
+    allowed_prefix,
+    policies_of,
+    shared_length,
+)
 from storage.s3.access.decision import Facts, Ownership, caller_of
 from storage.s3.access.gate import OBJECT_ACLS, Gate, ownership_of
 from storage.s3.access.global_keys import Situation
@@ -23,13 +30,6 @@ from storage.s3.configuration import pointer_of
 from storage.s3.cors import KIND as CORS
 from storage.s3.cors import VARY
 from storage.s3.errors import S3Error
-from storage.s3.grants.coverage import (
-    SECURE_TRANSPORT,
-    ConstantKeys,
-    allowed_prefix,
-    policies_of,
-    shared_length,
-)
 from storage.s3.lifecycle.document import parse_lifecycle
 from storage.s3.lifecycle.expiration import LIFECYCLE
 from storage.s3.lifecycle.rules import Rule

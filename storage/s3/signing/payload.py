@@ -33,8 +33,10 @@ class Payload(Enum):
         return self in _SIGNED
 
 
-_CHUNKED: Final = frozenset(
-    (Payload.SIGNED_CHUNKS, Payload.SIGNED_CHUNKS_TRAILER, Payload.UNSIGNED_CHUNKS_TRAILER)
+_CHUNKED: Final = (
+    Payload.SIGNED_CHUNKS,
+    Payload.SIGNED_CHUNKS_TRAILER,
+    Payload.UNSIGNED_CHUNKS_TRAILER,
 )
 _SIGNED: Final = frozenset((Payload.SIGNED_CHUNKS, Payload.SIGNED_CHUNKS_TRAILER))
 _BY_VALUE: Final = {kind.value: kind for kind in (Payload.UNSIGNED, *_CHUNKED)}

@@ -10,6 +10,7 @@ import pytest
 
 from atoll.buffers import allocate
 from atoll.world import DiskFullError
+from atoll.world.cgroups import spare_memory_share
 from atoll.world.direct import BUFFER_BYTES, CACHED_BYTES_MAX, DIRECT_BYTES_MIN, DirectDisk
 from atoll.world.write_steps import WRITE_STEPS
 
@@ -142,3 +143,37 @@ def test_a_full_disk_is_told(tmp_path, monkeypatch):
         patch.setattr(os, "write", write)
         with pytest.raises(DiskFullError):
             file.write(bytes(2**20))
+
+
+def test_a_long_file_stays_in_the_cache_while_memory_is_free(tmp_path, monkeypatch):
+    skip_without_direct_writes(tmp_path)
+    piece, writes = aligned(bytes(CACHED_BYTES_MAX)), []
+
+    def write(descriptor, data):
+        writes.append(is_direct(descriptor))
+        return real_write(descriptor, data)
+
+    disk = DirectDisk(has_memory=lambda: len(writes) != 2)
+    with closing(disk.create(tmp_path)) as file, monkeypatch.context() as patch:
+        patch.setattr(os, "write", write)
+        for _ in range(4):
+            file.write(piece)
+        file.avoid_cache()
+        file.write(piece)
+    assert writes == [False, False, True, False, True]
+
+
+@pytest.mark.parametrize(("limit", "share"), [("max", 0.6), ("1000", 0.15), ("9000", 0.6)])
+def test_spare_memory_is_the_least_of_the_machine_and_its_container(tmp_path, limit, share):
+    assert spare_memory_share(tmp_path) == 0
+    for name, text in {
+        "proc/meminfo": "MemTotal:  100 kB\nMemFree:  40 kB\nInactive(file):  20 kB\n",
+        "proc/self/cgroup": "0::/\n",
+        "sys/fs/cgroup/memory.max": limit,
+        "sys/fs/cgroup/memory.current": "900",
+        "sys/fs/cgroup/memory.stat": "active_file 300\ninactive_file 50\n",
+    }.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(text)
+    assert spare_memory_share(tmp_path) == pytest.approx(share)
+    assert 0 < spare_memory_share() < 1

@@ -118,6 +118,7 @@ MUTATIONS: dict[type, st.SearchStrategy[Any]] = {
     mutation.LogVersions: st.builds(
         mutation.LogVersions, versions=st.tuples(st.tuples(BYTES, BYTES))
     ),
+    mutation.WriteEarly: st.builds(mutation.WriteEarly, name=BYTES, image=BYTES),
 }
 
 

@@ -234,6 +234,14 @@ def test_a_planted_bug_is_found(bug: str) -> None:
         assert "takes too long" in found
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("bug", ["unsynced-rest", "failed-early-sync"])
+def test_the_run_that_finds_a_bug_of_early_writes_passes_without_it(bug: str) -> None:
+    report = report_without(bug)
+    assert not report.violation
+    assert report.branches["packs: an early write was completed"]
+
+
 @pytest.mark.long
 def test_a_drain_meets_its_time_limit_by_moving_unused_fragments() -> None:
     report = report_without("awaited-garbage")
