@@ -43,7 +43,7 @@ SUITES = (
     "disks.space",
     "disks.syncs",
     "disks.tombstones",
-    "disks.lone_puts",
+    "writes",
     "disks.throttled",
     "disks.aging",
     "disks.memory",

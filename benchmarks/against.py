@@ -1,7 +1,7 @@
 """This checkout against a released version: the main object and volume rows, in alternating rounds.
 
-Both run with their default settings, as one node and as three with TLS. Both are compiled, or, if
-this checkout has no optimized build, both are interpreted. Above 1, this checkout is the faster.
+Both run with their default settings, as one node and as clusters with TLS. Both are compiled, or,
+if this checkout has no optimized build, both are interpreted. Above 1, this checkout is faster.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from benchmarks import volume
 from benchmarks.cloud import ATOLL, Cloud
 from benchmarks.load import NotInstalledError
 from benchmarks.peers.contest import filled, rate_row
-from benchmarks.peers.work import HUGE, LARGE, SMALL, Work
+from benchmarks.peers.work import HUGE, LARGE, MEDIUM, SMALL, Work
 from benchmarks.report import Row, compare, ratio_row
 
 ROUNDS = 3
@@ -32,11 +32,19 @@ ON_ONE_NODE = (
         for connections in (1, 32)
     ),
     *(Work(method, size, 1, None) for size in (LARGE, HUGE) for method in ("GET", "PUT")),
+    *(Work("PUT", MEDIUM, connections, None) for connections in (1, 32)),
+    Work("PUT", LARGE, 32, None),
 )
 ON_THREE_NODES = (
     Work("HEAD", SMALL, 1, None),
     *(Work(method, size, 32, None) for size in (SMALL, LARGE) for method in ("GET", "PUT")),
 )
+SHAPES = (
+    ("", (), ON_ONE_NODE),
+    ("3 nodes: ", ("--nodes", "3", "--replicas", "3"), ON_THREE_NODES),
+    ("2+2: ", ("--nodes", "4", "--policy", "ec:2+2"), (Work("PUT", LARGE, 1, None),)),
+)
+"""The start of the rows' names, the flags of `atoll up`, and the loads."""
 VOLUME_LOADS = tuple(
     load for load in volume.LOADS if load.is_cached and load.kind != volume.BATCHED
 )
@@ -64,16 +72,20 @@ def run(release: str, program: Path, quick: bool) -> list[Row]:
     """Measure; a quick run has one round, and only small objects."""
     rounds, programs = 1 if quick else ROUNDS, (ATOLL, program)
     rows: list[Row] = []
-    for nodes, works in ((1, ON_ONE_NODE), (3, ON_THREE_NODES)):
-        selected = [work for work in works if work.size is SMALL or not quick]
-        rows += _object_rows(release, programs, nodes, selected, rounds)
+    for label, flags, works in SHAPES:
+        if selected := [work for work in works if work.size is SMALL or not quick]:
+            rows += _object_rows(release, programs, label, flags, selected, rounds)
     return [*rows, *_volume_rows(release, programs, rounds)]
 
 
 def _object_rows(
-    release: str, programs: Sequence[Path], nodes: int, works: Sequence[Work], rounds: int
+    release: str,
+    programs: Sequence[Path],
+    label: str,
+    flags: Sequence[str],
+    works: Sequence[Work],
+    rounds: int,
 ) -> Iterator[Row]:
-    flags = ("--nodes", str(nodes), "--replicas", str(nodes)) if nodes > 1 else ()
     sizes = list(dict.fromkeys(work.size for work in works))
     with ExitStack() as stack:
         folder, clients = Path(stack.enter_context(TemporaryDirectory())), []
@@ -87,8 +99,7 @@ def _object_rows(
                 for client, results in sides:
                     results.append(work.do(client, turn))
                 sides.reverse()
-            title = work.title if nodes == 1 else f"{nodes} nodes: {work.title}"
-            yield rate_row(title, work, ours, theirs, release)
+            yield rate_row(label + work.title, work, ours, theirs, release)
 
 
 def _volume_rows(release: str, programs: Sequence[Path], rounds: int) -> Iterator[Row]:

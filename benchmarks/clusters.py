@@ -8,8 +8,8 @@
 
 All nodes share this machine's cores and its disk, so the ratios show costs rather than what
 separate machines would deliver. Clients send signed S3 requests to the first node.
-Reads come from the page cache, except in the rows "for the first time": Atoll's large
-writes bypass that cache. The CPU time is that of all nodes, Atoll's and then the peer's. It is
+Reads come from the page cache; the rows "for the first time" read objects that were just
+written. The CPU time is that of all nodes, Atoll's and then the peer's. It is
 counted until they use less than a fifth of a core, for at most 3 s more, so it omits later
 housekeeping. The suite runs in a sandbox, which needs root.
 

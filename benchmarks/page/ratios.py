@@ -17,7 +17,6 @@ GROUPS = (
     ("Three sites", "three_sites", ""),
     ("Slow disks", "disks.throttled", ""),
     ("One node", "peers", ""),
-    ("Single PUTs", "disks.lone_puts", ""),
     ("Volumes on three nodes", "volume_peers", "(?!one node)"),
     ("Volumes on one node", "volume_peers", "one node, against qemu-nbd: "),
 )

@@ -27,7 +27,7 @@ PUBLISHED = (  # short suites first, so that a broken setup fails early
     "clusters",
     "peers",
     "native_reads",
-    "disks.lone_puts",
+    "writes",
     "disks.throttled",
     "disks.aging",
     "disks.space",
