@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Collection
 from typing import Final, Generic, TypeVar
 
 NO_TENANT: Final = ""
 """Anonymous requests and background work, which together get one share."""
 URGENT: Final = "\0urgent"
-"""Hosts' reports, heartbeats and renewals of leases, which go before all tenants."""
+"""Work that goes before all tenants, such as hosts' reports, heartbeats and renewals of leases."""
 URGENT_IN_ROW_MAX: Final = 8
 """So that even a flood of reports leaves the tenants a turn."""
 
@@ -30,22 +29,20 @@ class Shares(Generic[T]):
         self.tenant_max = tenant_max or slots
         self.queues: dict[str, deque[T]] = {}
         self._held: dict[str, int] = {}
-        self._limits: dict[str, int] = {}
         self._urgent_in_row = 0
 
     def holder_count(self) -> int:
         """Return how many tenants hold slots."""
         return len(self._held)
 
-    def restrict(self, tenants: Collection[str], slots: int) -> None:
-        """Limit only these tenants to some slots, or to as many as another tenant now holds."""
-        others = [held for tenant, held in self._held.items() if tenant not in tenants]
-        self._limits = dict.fromkeys(tenants, max([slots, *others]))
+    def demand(self, tenant: str) -> int:
+        """Return the number of a tenant's slots plus the number of its waiting items."""
+        queue = self.queues.get(tenant)
+        return self._held.get(tenant, 0) + (0 if queue is None else len(queue))
 
     def is_open_to(self, tenant: str) -> bool:
         """Return whether a tenant may take slots without waiting."""
-        limit = self._limits.get(tenant, self.tenant_max)
-        return self.free > 0 and self._held.get(tenant, 0) < limit
+        return self.free > 0 and self._held.get(tenant, 0) < self.tenant_max
 
     def take(self, tenant: str, slots: int = 1) -> None:
         """Record that a tenant holds more slots."""
@@ -95,6 +92,6 @@ class Shares(Generic[T]):
             held = self._held.get(tenant, 0)
             if not held:
                 return tenant  # so the search is bounded by the slots, not by the tenants
-            if held < fewest and self.is_open_to(tenant):
+            if held < fewest:
                 chosen, fewest = tenant, held
         return chosen

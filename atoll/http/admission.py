@@ -4,6 +4,9 @@ A request needs a slot before the application sees it, and waits in its tenant's
 free. As in CoDel (Nichols and Jacobson, "Controlling Queue Delay"), the sign of overload is not the
 length of a queue but a delay that persists. Without a queue, no tenant is identified, no clock is
 read and no timer runs.
+
+A tenant with few requests is *quiet*. It uses a reserve of further slots, so it does not wait here,
+and has priority in later queues. No ordinary slot is ever left free for its sake.
 """
 
 from __future__ import annotations
@@ -14,8 +17,9 @@ from typing import Final, Protocol
 
 import trio
 
+from atoll.cohort import join
+from atoll.fairness.priority import Priority, start_priority
 from atoll.fairness.shares import NO_TENANT, Shares
-from atoll.fairness.window import Window
 from atoll.http.asgi import Scope
 
 SHED: Final = "atoll.shed"
@@ -24,6 +28,10 @@ RETRY_AFTER: Final = (b"Retry-After", b"1")
 
 SLOTS: Final = 128
 """Enough to fill the batches of disks and connections; more would only make each request slower."""
+RESERVE_RATIO: Final = 0.25
+"""The size of the reserve for quiet tenants, relative to the ordinary slots."""
+QUIET_SLOTS_MAX: Final = 8
+"""How much of the reserve one tenant may hold."""
 LARGE_BODY_BYTES: Final = 256 * 1024
 LARGE_BODY_SLOTS: Final = 4
 DELAY_S_MAX: Final = 0.5
@@ -49,8 +57,7 @@ STALLS_MAX: Final = 3
 LEASE_TICKS: Final = 100
 LEASE_BYTES: Final = 4 * 1024 * 1024
 QUIET_S: Final = 5.0
-"""For how long after another tenant's request those that are shed are restricted. Anonymous
-requests do not count, because anybody can send them."""
+"""For how long after a quiet tenant's request `QUIET_REFUSALS_PER_TICK` applies."""
 
 
 class Client(Protocol):
@@ -69,6 +76,7 @@ class Ticket:
     Attributes:
         slots: how many its current request needs.
         tenant: whose share they count against.
+        priority: set while they come from the reserve.
         ticks: for how many ticks it has held them while others waited.
         stalls: at how many of these it waited for its client.
         moved_bytes: what its client had moved at the first of these ticks.
@@ -81,6 +89,7 @@ class Ticket:
         self.client = client
         self.slots = 1
         self.tenant = NO_TENANT
+        self.priority: Priority | None = None
         self.ticks = 0
         self.stalls = 0
         self.moved_bytes = 0
@@ -120,16 +129,15 @@ class Admission:
         self.is_stopping = False
         self._is_exempt = is_exempt
         self._identify = identify
-        self._slots = slots
         self._shares: Shares[Ticket] = Shares(slots)
+        self._reserve: Shares[Ticket] = Shares(int(slots * RESERVE_RATIO), QUIET_SLOTS_MAX)
         self._holders: set[Ticket] = set()
         self._refused: Shares[Ticket] = Shares(1)
-        self._window: Window | None = None
+        self._is_overloaded = False
         self._quiet_until = 0.0
         self._has_queue = trio.Event()
         self._prompt_at = 0.0
         self._shedding_until = 0.0
-        self._flooding_until: dict[str, float] = {}
 
     def open(self, client: Client) -> Ticket:
         """Return the ticket for a connection; call this in the connection's task."""
@@ -139,7 +147,7 @@ class Admission:
 
     def tenant_count(self) -> int:
         """Return how many tenants hold slots. Requests that did not have to wait count as one."""
-        return self._shares.holder_count()
+        return self._shares.holder_count() + self._reserve.holder_count()
 
     def try_enter(self, ticket: Ticket, body_bytes: int | None) -> bool:
         """Take the slots for a request if that needs no wait; `leave` returns them.
@@ -150,7 +158,7 @@ class Admission:
         is_large = body_bytes is None or body_bytes > LARGE_BODY_BYTES
         ticket.slots = LARGE_BODY_SLOTS if is_large else 1
         ticket.tenant = NO_TENANT
-        if self._shares.free <= 0 or self._window is not None:
+        if self._shares.free <= 0 or self._is_overloaded:
             return False
         self._grant(ticket)
         return True
@@ -166,9 +174,12 @@ class Admission:
             ticket.tenant = await self._identify(scope)
         shares, tenant = self._shares, ticket.tenant
         ticket.queued_at = trio.current_time()
-        if self._flooding_until and tenant != NO_TENANT and tenant not in self._flooding_until:
-            self._quiet_until = ticket.queued_at + QUIET_S
-        if shares.is_open_to(tenant):
+        if self._is_quiet(tenant):
+            ticket.priority = start_priority()
+            join(1)  # each step with a cohort would cost it a long turn of the event loop
+            if self._refused.queues:
+                self._quiet_until = ticket.queued_at + QUIET_S
+        if ticket.priority is not None or shares.is_open_to(tenant):
             self._grant(ticket)
             return
         turn = ticket.turn = trio.Event()
@@ -184,14 +195,25 @@ class Admission:
             self.shed_count += 1
             scope[SHED] = True
 
+    def _is_quiet(self, tenant: str) -> bool:
+        return (
+            tenant != NO_TENANT  # anybody can send anonymous requests
+            and self._shares.demand(tenant) < QUIET_SLOTS_MAX
+            and tenant not in self._refused.queues
+            and self._reserve.is_open_to(tenant)
+        )
+
     def leave(self, ticket: Ticket) -> None:
         """Pass the slots of a request on to those that wait; idempotent."""
         if ticket not in self._holders:
             return
         self._holders.remove(ticket)
+        if ticket.priority is not None:
+            ticket.priority.is_active = False
+            ticket.priority = None
+            self._reserve.release(ticket.tenant, ticket.slots)
+            return
         self._shares.release(ticket.tenant, ticket.slots)
-        if self._window is not None:
-            self._window.released += ticket.slots
         if self._shares.queues:
             self._admit_waiters()
 
@@ -201,7 +223,8 @@ class Admission:
             _wake(waiter)
 
     def _grant(self, ticket: Ticket) -> None:
-        self._shares.take(ticket.tenant, ticket.slots)
+        shares = self._shares if ticket.priority is None else self._reserve
+        shares.take(ticket.tenant, ticket.slots)
         ticket.ticks = ticket.stalls = 0
         self._holders.add(ticket)
 
@@ -210,29 +233,16 @@ class Admission:
         while True:
             await self._has_queue.wait()
             self._prompt_at = trio.current_time()
-            window = self._window = Window(self._slots, self._prompt_at)
+            self._is_overloaded = True
             while self._shares.queues or self._refused.queues:
                 due_at = trio.current_time() + TICK_S
                 await trio.sleep_until(due_at)
                 now = trio.current_time()
-                self._restrict(window, now)
                 self._reclaim()
                 self._shed(now)
                 self._refuse(now, is_late=now - due_at >= LATE_S)
-            self._window, self._flooding_until = None, {}
-            self._shares.restrict((), self._slots)
+            self._is_overloaded = False
             self._has_queue = trio.Event()
-
-    def _restrict(self, window: Window, now: float) -> None:
-        """Apply the window to the tenants whose requests are being shed."""
-        flooding = self._flooding_until = {
-            tenant: until
-            for tenant, until in self._flooding_until.items()
-            if now < until or tenant in self._refused.queues
-        }
-        has_quiet_tenant = bool(flooding) and now < self._quiet_until
-        self._shares.restrict(flooding, window.update(now, has_quiet_tenant=has_quiet_tenant))
-        self._admit_waiters()
 
     def _reclaim(self) -> None:
         """Take the slots of slow clients, long transfers and long operations, which go on without.
@@ -263,7 +273,6 @@ class Admission:
         elif now - self._prompt_at >= BURST_S_MAX or now < self._shedding_until:
             self._shedding_until = now + BURST_S_MAX
             for queue in late:
-                self._flooding_until[queue[0].tenant] = self._shedding_until
                 while queue and queue[0].queued_at <= overdue_at:
                     overdue = queue[0]
                     self._shares.discard(overdue.tenant, overdue)

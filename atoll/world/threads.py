@@ -10,6 +10,7 @@ from typing import Any
 
 import trio
 
+from atoll.fairness.priority import PriorityLimiter
 from atoll.world.interface import T
 
 
@@ -22,7 +23,7 @@ class _ThreadJob:
 
     __slots__ = ("_limiter", "_task", "_token")
 
-    def __init__(self, limiter: trio.CapacityLimiter) -> None:
+    def __init__(self, limiter: trio.CapacityLimiter | PriorityLimiter) -> None:
         self._limiter = limiter
         self._task: trio.lowlevel.Task | None = trio.lowlevel.current_task()
         self._token = trio.lowlevel.current_trio_token()
@@ -51,12 +52,13 @@ class TrioThreads:
             without one share.
     """
 
-    def __init__(self, limiter: trio.CapacityLimiter | None = None) -> None:
+    def __init__(self, limiter: trio.CapacityLimiter | PriorityLimiter | None = None) -> None:
         self._limiter = limiter
 
     async def run(self, function: Callable[..., T], *arguments: object) -> T:
         """Run blocking work in a thread."""
-        return await trio.to_thread.run_sync(function, *arguments, limiter=self._limiter)
+        limiter: Any = self._limiter  # trio documents that any object with these methods will do
+        return await trio.to_thread.run_sync(function, *arguments, limiter=limiter)
 
     async def run_apart(self, function: Callable[..., T], *arguments: object) -> T:
         """Run blocking work in a thread; on cancel the thread goes on without supervision.
@@ -82,5 +84,5 @@ class TrioThreads:
         return result
 
     def limited(self, threads_max: int) -> TrioThreads:
-        """Return a pool of threads with a limit of its own."""
-        return TrioThreads(trio.CapacityLimiter(threads_max))
+        """Return a pool of threads with a limit of its own, in which quiet tenants go first."""
+        return TrioThreads(PriorityLimiter(threads_max))

@@ -9,6 +9,7 @@ from typing import Any, Final, NamedTuple
 import trio
 from typing_extensions import Buffer
 
+from atoll.fairness.priority import PriorityLot
 from atoll.ticking import IDLE_TICK_S, note_activity
 from atoll.waits import Waiting
 from storage.rpc.errors import (
@@ -140,7 +141,7 @@ class Connection:
         self._calls: dict[int, Call] = {}
         self._number = 0
         self._bytes_in_flight = 0
-        self._waiting = trio.lowlevel.ParkingLot()
+        self._waiting = PriorityLot()
         self._has_ended = False
         self._is_alone = True  # whether the last reply was the only one awaited
         self.hello = hello
@@ -211,7 +212,7 @@ class Connection:
         return self._wire.packet_counts()
 
     async def room(self, deadline: float) -> None:
-        """Wait until one more call may be in flight.
+        """Wait until one more call may be in flight; quiet accounts go first.
 
         Raises:
             NotSentError: the deadline passed first.

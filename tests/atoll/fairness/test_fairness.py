@@ -7,7 +7,6 @@ from trio.testing import wait_all_tasks_blocked
 from atoll.failures import TooManyError
 from atoll.fairness.limiter import FairLimiter, current_tenant, keeping_turn, urgently, working_for
 from atoll.fairness.shares import URGENT, URGENT_IN_ROW_MAX, Shares
-from atoll.fairness.window import RATE_SHARE_MIN, STEP, Window
 from atoll.policy import Caller
 from atoll.web import admission
 from atoll.web.admission import ProjectAdmission
@@ -26,33 +25,6 @@ def test_the_tenant_with_the_fewest_slots_is_next_up_to_its_limit():
         shares.take(tenant, held)
         shares.push(tenant, tenant)
     assert list(iter(shares.pop, None)) == ["c", "b"]
-
-
-@pytest.mark.parametrize("parallelism", [4, 25, 40, 70, 1000])
-def test_the_window_shrinks_only_as_far_as_the_rate_allows(parallelism):
-    window, sizes = Window(128, 0.0), [128]
-    for second in range(1, 100):
-        window.released += 100 * min(sizes[-1], parallelism)
-        sizes.append(window.update(second / 2, has_quiet_tenant=True))
-    assert max(sizes[-50:]) <= parallelism
-    assert sum(sizes[-50:]) / 50 >= RATE_SHARE_MIN / STEP * min(parallelism, 128)
-    assert window.update(50.0, has_quiet_tenant=False) == 128
-
-
-def test_a_restriction_is_lifted_every_minute():
-    window, sizes = Window(128, 0.0), []
-    for second in range(1, 62):
-        window.released += 100
-        sizes.append(window.update(float(second), has_quiet_tenant=True))
-    assert sizes[-2:] == [1, 128]
-
-
-def test_the_window_shrinks_again_after_the_capacity_has_fallen():
-    window, size = Window(128, 0.0), 128
-    for second in range(1, 60):
-        window.released += (100 if second < 20 else 15) * min(size, 20)
-        size = window.update(float(second), has_quiet_tenant=True)
-    assert size < 20
 
 
 async def test_tasks_inherit_the_tenant_but_not_urgency():

@@ -6,6 +6,7 @@ from functools import partial
 import pytest
 import trio
 
+from atoll.fairness.priority import has_priority
 from atoll.http import admission as module
 from atoll.http.admission import SHED, Admission, release_slot
 from atoll.http.limits import Limits
@@ -65,6 +66,7 @@ async def model(slots=4):
         nursery.cancel_scope.cancel()
     assert server.admission._shares.free == slots
     assert not server.admission._shares.queues
+    assert server.admission.tenant_count() == 0
 
 
 QUICK = partial(trio.sleep, 0.2)  # with four slots, 20 requests a second
@@ -102,46 +104,44 @@ async def test_a_quiet_tenant_does_not_queue_behind_a_flood(autojump_clock):
             await server.request(handle, FastClient(), "quiet")
     assert server.shed
     assert len(waits_s) == 10
-    assert max(waits_s) <= 0.2
+    assert max(waits_s) == 0
 
 
-async def test_only_the_flooding_tenant_is_restricted(autojump_clock):
-    async def work():
-        async with disk:
-            await trio.sleep(0.02)
-
+@pytest.mark.slow
+@pytest.mark.parametrize(("tenant", "pause_s"), [("quiet", 0), ("quiet", 4.5), ("", 1)])
+async def test_another_tenant_does_not_slow_a_flood(autojump_clock, tenant, pause_s):
     async def flood():
         while True:
-            server.send(work)
-            await trio.sleep(0.005)
+            nursery.start_soon(server.request, QUICK, FastClient(), "flood")
+            await trio.sleep(1 / 80)
 
-    async def copy():
-        started.append(trio.current_time())
-        await trio.sleep(2)
-
-    disk, started = trio.Lock(), []
-    async with model(slots=32) as server, trio.open_nursery() as nursery:
+    async with model(slots=8) as server, trio.open_nursery() as nursery:
+        nursery.cancel_scope.relative_deadline = 15
         nursery.start_soon(flood)
-        for _ in range(10):
-            await trio.sleep(1)
-            await server.request(work, FastClient(), "quiet")
-        assert disk.statistics().tasks_waiting < 3
-        sent_at = trio.current_time()
-        for _ in range(10):
-            nursery.start_soon(server.request, copy, FastClient(), "quiet")
+        while True:
+            await trio.sleep(pause_s)
+            await server.request(QUICK, FastClient(), tenant)
+    assert server.shed
+    assert len(server.served) >= 0.95 * 15 * 40
+
+
+async def test_priority_is_limited_for_each_tenant_and_in_total(autojump_clock):
+    async def handle(tenant):
+        started.append((tenant, has_priority()))
         await trio.sleep(1)
-        assert started == [sent_at] * 10
-        assert disk.statistics().tasks_waiting >= 8, "the flood keeps an equal share"
+        release_slot()
+        assert not has_priority()
+
+    started = []
+    async with model(slots=40) as server, trio.open_nursery() as nursery:
+        for _ in range(40):
+            server.send(trio.sleep_forever)
+        for tenant in ["", *"a" * 9, *"bcd"]:
+            await trio.sleep(0.001)
+            nursery.start_soon(server.request, partial(handle, tenant), FastClient(), tenant)
+        await trio.sleep(1.5)
+        assert started == [(tenant, True) for tenant in [*"a" * 8, *"bc"]]
         nursery.cancel_scope.cancel()
-
-
-async def test_anonymous_requests_do_not_slow_a_flood(autojump_clock):
-    async with model(slots=16) as server, trio.open_nursery() as nursery:
-        for number in range(1600):
-            tenant = "flood" if number % 160 else ""
-            nursery.start_soon(server.request, QUICK, FastClient(), tenant)
-            await trio.sleep(1 / 160)
-        assert len(server.served) == pytest.approx(800, abs=16)
 
 
 @pytest.mark.parametrize(("body_bytes", "per_tick"), [(0, 20), (2**20, 10)])

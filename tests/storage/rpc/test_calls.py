@@ -27,6 +27,7 @@ from storage.rpc.message import CALL, PING, RESULT
 from storage.rpc.peer import Peer
 from storage.rpc.server import CALLER_PATIENCE
 from storage.rpc.session import Session
+from tests.atoll.fairness.test_priority import start_in_order
 from tests.distinct import distinct_bytes
 from tests.storage.rpc.rpc_pair import ADDRESS, SETTINGS, handlers, identity, pair, short
 
@@ -411,6 +412,20 @@ async def test_too_many_calls_of_one_that_keeps_no_limit_are_refused(
         refused = await wire.next()
         assert refused.call == 8
         assert "too many" in refused.head[1]
+
+
+async def test_a_quiet_account_goes_first_on_a_full_connection(world, autojump_clock):
+    async def call(name):
+        order.extend((await nodes.peer.call("echo", (name,), 60.0)).value)
+
+    waiting, order = Waiting(), []
+    async with pair(world, handlers(wait=waiting.__call__), short(calls_max=1)) as nodes:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(nodes.peer.call, "wait", (), 60.0)
+            await trio.sleep(0.1)
+            await start_in_order(nursery, "abQc", call)
+            waiting.go_on.set()
+    assert "".join(order) == "Qabc"
 
 
 async def test_calls_wait_for_room_until_their_deadline(

@@ -1,0 +1,97 @@
+"""Queues in which the requests of quiet tenants go first.
+
+`atoll.http.admission` decides which requests have priority. Use these queues only where the order
+of the waiting tasks does not matter for correctness.
+"""
+
+from __future__ import annotations
+
+from contextvars import ContextVar
+from typing import Final
+
+import trio
+
+from atoll.fairness.shares import NO_TENANT, URGENT, Shares
+
+
+class Priority:
+    """Shared by all tasks of a request, so that they lose their priority together."""
+
+    is_active = True
+
+
+_priority: Final[ContextVar[Priority | None]] = ContextVar("priority", default=None)
+
+
+def start_priority() -> Priority:
+    """Give priority to the current task and those that it starts, while the result is active."""
+    priority = Priority()
+    _priority.set(priority)
+    return priority
+
+
+def has_priority() -> bool:
+    """Return whether the current task serves a quiet tenant during an overload."""
+    priority = _priority.get()
+    return priority is not None and priority.is_active
+
+
+class PriorityLot:
+    """Like trio's `ParkingLot`, but wakes tasks with priority first, without starving the rest."""
+
+    def __init__(self) -> None:
+        self._tasks: Shares[trio.lowlevel.Task] = Shares(1)
+
+    def __bool__(self) -> bool:
+        return bool(self._tasks.queues)
+
+    async def park(self) -> None:
+        """Wait to be woken. On cancel: the task leaves the queue, and has used no wake-up."""
+        queue, task = URGENT if has_priority() else NO_TENANT, trio.lowlevel.current_task()
+        self._tasks.push(queue, task)
+
+        def abort(_: object) -> trio.lowlevel.Abort:
+            self._tasks.discard(queue, task)
+            return trio.lowlevel.Abort.SUCCEEDED
+
+        await trio.lowlevel.wait_task_rescheduled(abort)
+
+    def unpark(self) -> None:
+        """Wake the next task, if there is one."""
+        if (task := self._tasks.pop()) is not None:
+            trio.lowlevel.reschedule(task)
+
+    def unpark_all(self) -> None:
+        """Wake all tasks."""
+        while self:
+            self.unpark()
+
+
+class PriorityLimiter:
+    """The part of trio's `CapacityLimiter` that thread pools use, on top of a `PriorityLot`."""
+
+    def __init__(self, tokens: int) -> None:
+        self._free = tokens
+        self._waiting = PriorityLot()
+
+    def acquire_on_behalf_of_nowait(self, _: object) -> None:
+        """Take a token, or raise `trio.WouldBlock`."""
+        if not self._free:
+            raise trio.WouldBlock
+        self._free -= 1
+
+    async def acquire_on_behalf_of(self, _: object) -> None:
+        """Wait for a token. On cancel: none was taken."""
+        await trio.lowlevel.checkpoint_if_cancelled()
+        if self._free:
+            self._free -= 1
+            await trio.lowlevel.cancel_shielded_checkpoint()
+        else:
+            await self._waiting.park()
+
+    def release_on_behalf_of(self, _: object) -> None:
+        """Pass a token to the next waiting task, or return it."""
+        if self._waiting:
+            self._waiting.unpark()
+        else:
+            self._free += 1
