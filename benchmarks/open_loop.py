@@ -10,11 +10,13 @@ import socket
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence
+from contextlib import closing
 from dataclasses import dataclass, field
 
 from benchmarks.load import HOST, KIB, RefusedRequestError
 
 CONNECT_S_MAX = 30.0
+DRAIN_S_MAX = 45.0
 SHED = 503
 BROKEN = 0
 """The status of a request whose connection ended without a response."""
@@ -22,7 +24,7 @@ BROKEN = 0
 
 @dataclass
 class Outcome:
-    """What happened after the warm-up.
+    """What happened during one period of load.
 
     Attributes:
         sent: requests; fewer than scheduled if all connections were in use.
@@ -39,6 +41,11 @@ class Outcome:
     def served_per_s(self) -> float:
         """How many requests succeeded each second."""
         return len(self.latencies_s) / self.duration_s
+
+    @property
+    def errors(self) -> int:
+        """How many requests were neither served nor shed."""
+        return self.statuses.total() - len(self.latencies_s) - self.statuses[SHED]
 
 
 @dataclass
@@ -75,17 +82,27 @@ class OpenLoop:
 
     def run(self, rate_per_s: float, warm_up_s: float, duration_s: float) -> Outcome:
         """Generate load, once; an infinite rate keeps all connections in use."""
-        try:
-            for span_s in (warm_up_s, duration_s):
-                self._outcome = Outcome(span_s)
-                self._send_for(rate_per_s, span_s)
-            return self._outcome
-        finally:
-            for key in self._selector.get_map().values():
-                key.data.sock.close()
-            self._selector.close()
+        with closing(self):
+            self.send_for(rate_per_s, warm_up_s)
+            return self.send_for(rate_per_s, duration_s)
 
-    def _send_for(self, rate_per_s: float, span_s: float) -> None:
+    def close(self) -> None:
+        """Close all connections."""
+        for key in self._selector.get_map().values():
+            key.data.sock.close()
+        self._selector.close()
+
+    def drain(self) -> None:
+        """Wait for all responses; raises RefusedRequestError if some never come."""
+        deadline_s = time.monotonic() + DRAIN_S_MAX
+        while self._busy.total():
+            if time.monotonic() > deadline_s:
+                raise RefusedRequestError(f"{self._busy.total()} requests got no response")
+            self.send_for(0, 0.1)
+
+    def send_for(self, rate_per_s: float, span_s: float) -> Outcome:
+        """Generate load for a while, and leave the open requests to the next call."""
+        self._outcome = Outcome(span_s)
         ports, started_s, scheduled = itertools.cycle(self._ports), time.monotonic(), 0
         while (elapsed_s := time.monotonic() - started_s) < span_s:
             if math.isinf(rate_per_s):
@@ -99,6 +116,7 @@ class OpenLoop:
             time.sleep(0.005)  # waking for each response would take CPU time from the servers
             for key, events in self._selector.select(0):
                 self._advance(key.data, events)
+        return self._outcome
 
     def _start(self, port: int) -> None:
         if self._idle[port]:

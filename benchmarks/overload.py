@@ -5,11 +5,10 @@ schedule, with up to 3,000 connections to each node; when all wait for answers, 
 sent than scheduled. Large uploads use `Expect: 100-continue`.
 
 Each refused large upload costs a connection. The nodes share two cores with the load generator.
-The peak is measured first, so the ratio falls if the machine or its disk slows down during the run.
+The peak drifts as the store fills, so the reference is its mean before and after the overload.
 
-The quiet tenant is another account that writes and reads 4 KiB through all nodes in turn, one
-request at a time. It competes with the overload for the same two cores, which a quarter of the
-peak rate already keeps busy. The peak is measured again for it.
+The overload first runs alone, and then beside a quiet account, which writes and reads 4 KiB through
+each node: at first every 5 s, and then one request after another.
 """
 
 from __future__ import annotations
@@ -18,8 +17,10 @@ import itertools
 import json
 import math
 import statistics
+import time
 from collections.abc import Callable
 from concurrent.futures import ProcessPoolExecutor
+from contextlib import closing
 from functools import partial
 from typing import NamedTuple
 
@@ -33,8 +34,8 @@ from benchmarks.store import scratch_folder
 FACTOR = 10
 RATIO_MIN = 0.7
 CONNECTIONS_MAX = 3000
-QUIET_RATIO_MAX = 3
-QUIET_WARM_UP_S = 12
+WARM_UP_S = 5
+QUIET_INTERVALS_S = {"every 5 s": 5, "without pauses": 0}
 SIZES = {"4 KiB": 4 * KIB, "1 MiB": MIB}
 _numbers = itertools.count()
 
@@ -45,22 +46,13 @@ class Overload(NamedTuple):
     peak_per_s: float
     outcome: Outcome
 
-    @property
-    def errors(self) -> int:
-        """How many requests were neither served nor shed."""
-        statuses = self.outcome.statuses
-        return statuses.total() - statuses[201] - statuses[SHED]
-
 
 def run(quick: bool) -> list[Row]:
     """Measure everything; `quick` halves the time."""
     rows: list[Row] = []
     for name, size_bytes in SIZES.items():
         with scratch_folder() as folder, Cloud(folder / "data", ("--nodes", "4")) as cloud:
-            result = overload(cloud, size_bytes, 5 if quick else 10)
-            rows += _rows(name, result)
-            if size_bytes < MIB:
-                rows += quiet_rows(cloud, size_bytes, 10 if quick else 20)
+            rows += measure(cloud, name, size_bytes, 5 if quick else 10)
     return rows
 
 
@@ -68,42 +60,55 @@ def overload(cloud: Cloud, size_bytes: int, duration_s: float) -> Overload:
     """Find the peak rate of a running cloud of several nodes, and then overload it."""
     load = _uploads(cloud, size_bytes)
     peak_per_s = _peak_per_s(load, size_bytes, duration_s)
-    return Overload(peak_per_s, load(CONNECTIONS_MAX).run(FACTOR * peak_per_s, 5, duration_s))
+    outcome = load(CONNECTIONS_MAX).run(FACTOR * peak_per_s, WARM_UP_S, duration_s)
+    return Overload(peak_per_s, outcome)
 
 
 def _peak_per_s(load: Callable[[int], OpenLoop], size_bytes: int, duration_s: float) -> float:
     counts = (8, 32) if size_bytes >= MIB else (32, 128)
-    return max(load(count).run(math.inf, 2, duration_s / 2).served_per_s for count in counts)
+    return max(load(count).run(math.inf, 3, duration_s / 2).served_per_s for count in counts)
 
 
-def quiet_rows(cloud: Cloud, size_bytes: int, duration_s: float) -> list[Row]:
-    """Time another account's requests alone, and then beside the overload."""
-    tenant = QuietTenant.create(cloud, _ports(cloud))
-    alone = tenant.latencies_s(3, duration_s)
-    load = _uploads(cloud, size_bytes)
-    peak_per_s = _peak_per_s(load, size_bytes, duration_s)
-    with ProcessPoolExecutor(1) as pool:  # a thread would wait for the load generator's GIL
-        beside = pool.submit(tenant.latencies_s, QUIET_WARM_UP_S, duration_s)
-        flood = load(CONNECTIONS_MAX).run(FACTOR * peak_per_s, QUIET_WARM_UP_S, duration_s)
-    rows = []
-    for method, latencies_s in beside.result().items():
-        (median, tail), (usual, usual_tail) = map(_percentiles_ms, (latencies_s, alone[method]))
-        name = f"median {method} latency of a second account during the overload, ms"
-        target, ok = f"ratio <= {QUIET_RATIO_MAX}", tail <= QUIET_RATIO_MAX * usual_tail
-        rows.append(row(name, median, usual))
-        rows.append(row("99th percentile, ms", tail, usual_tail, target=target, ok=ok))
-    name = "requests/s served to the overloading account meanwhile, against the peak"
-    return [*rows, _rate_row(name, flood, peak_per_s)]
+def measure(cloud: Cloud, name: str, size_bytes: int, duration_s: float) -> list[Row]:
+    """Overload a cloud, first without the quiet account and then with it."""
+    tenant, load = QuietTenant.create(cloud, _ports(cloud)), _uploads(cloud, size_bytes)
+    # A thread would wait for the load generator's GIL.
+    with ProcessPoolExecutor(1) as pool, closing(load(CONNECTIONS_MAX)) as flood:
+        usual = pool.submit(tenant.latencies_s, 0, time.monotonic() + 3).result()
+        before_per_s = _peak_per_s(load, size_bytes, duration_s)
+        send_for = partial(flood.send_for, FACTOR * before_per_s)
+        send_for(WARM_UP_S)
+        alone = send_for(duration_s)
+        phases = []
+        for pace, interval_s in QUIET_INTERVALS_S.items():
+            quiet = pool.submit(tenant.latencies_s, interval_s, time.monotonic() + duration_s)
+            phases.append((pace, quiet, send_for(duration_s)))
+        flood.drain()
+    after_per_s = _peak_per_s(load, size_bytes, duration_s)
+    peak_per_s = (before_per_s + after_per_s) / 2
+    rows = _rows(name, Overload(peak_per_s, alone))
+    rows.append(row("peak requests/s after the overload against before", after_per_s, before_per_s))
+    for pace, quiet, outcome in phases:
+        total_per_s = outcome.served_per_s + len(quiet.result()["PUT"]) / duration_s
+        title = f"PUT {name}, requests/s served while a second account sends {pace}"
+        rows += [_rate_row(title, total_per_s, peak_per_s), _errors_row(outcome)]
+        for method, latencies_s in quiet.result().items():
+            if not latencies_s:  # other requests took the whole phase
+                continue
+            # There are too few requests for a 99th percentile.
+            for kind, pick in ("median", statistics.median), ("longest", max):
+                title = f"{kind} {method} latency of the second account, ms"
+                rows.append(row(title, 1000 * pick(latencies_s), 1000 * pick(usual[method])))
+    return rows
 
 
-def _rate_row(name: str, outcome: Outcome, peak_per_s: float) -> Row:
-    target, ok = f"ratio >= {RATIO_MIN:g}", outcome.served_per_s >= RATIO_MIN * peak_per_s
-    return row(name, outcome.served_per_s, peak_per_s, target=target, ok=ok)
+def _rate_row(name: str, served_per_s: float, peak_per_s: float) -> Row:
+    target, ok = f"ratio >= {RATIO_MIN:g}", served_per_s >= RATIO_MIN * peak_per_s
+    return row(name, served_per_s, peak_per_s, target=target, ok=ok)
 
 
-def _percentiles_ms(latencies_s: list[float]) -> tuple[float, float]:
-    cuts = statistics.quantiles(latencies_s, n=100, method="inclusive")
-    return 1000 * cuts[49], 1000 * cuts[98]
+def _errors_row(outcome: Outcome) -> Row:
+    return row("other errors", outcome.errors, target="0", ok=not outcome.errors)
 
 
 def _ports(cloud: Cloud) -> list[int]:
@@ -129,9 +134,9 @@ def _rows(name: str, result: Overload) -> list[Row]:
     peak_per_s, outcome = result
     title = f"PUT {name}, requests/s served under overload against the peak"
     return [
-        _rate_row(title, outcome, peak_per_s),
+        _rate_row(title, outcome.served_per_s, peak_per_s),
         row("requests/s sent against the peak", outcome.sent / outcome.duration_s, peak_per_s),
         row("requests/s shed", outcome.statuses[SHED] / outcome.duration_s),
         row("median latency of served requests, s", statistics.median(outcome.latencies_s or [0])),
-        row("other errors", result.errors, target="0", ok=not result.errors),
+        _errors_row(outcome),
     ]

@@ -7,13 +7,13 @@ import subprocess
 import time
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, closing
-from itertools import cycle
+from itertools import product
 from typing import NamedTuple
 
 from benchmarks.cloud import ATOLL, Cloud, request
 from benchmarks.load import HOST, KIB, RefusedRequestError
 
-PAUSE_S = 0.02
+_BODIES = {"PUT": bytes(4 * KIB), "GET": None}
 _CONTAINER = "/v1/AUTH_quiet/quiet"
 _USER = '\n[[user]]\nname = "quiet:user"\nkey = "quiet-key"\nroles = ["admin"]\n'
 
@@ -35,23 +35,31 @@ class QuietTenant(NamedTuple):
         request(cloud.port, "PUT", _CONTAINER, {"X-Auth-Token": token})
         return cls(ports, {"X-Auth-Token": token})
 
-    def latencies_s(self, warm_up_s: float, duration_s: float) -> dict[str, list[float]]:
-        """Write and read small objects; raises RefusedRequestError if a request fails."""
-        latencies_s: dict[str, list[float]] = {"PUT": [], "GET": []}
-        from_s = time.monotonic() + warm_up_s
+    def latencies_s(self, interval_s: float, end_s: float) -> dict[str, list[float]]:
+        """Write and read a small object through each port, once in each interval.
+
+        Args:
+            end_s: when to stop, by `time.monotonic`; a late start must not outlast the overload.
+
+        Raises:
+            RefusedRequestError: a request failed.
+        """
+        latencies_s: dict[str, list[float]] = {method: [] for method in _BODIES}
+        due_s = time.monotonic()
         with ExitStack() as stack:
             opened = (http.client.HTTPConnection(HOST, port, timeout=60) for port in self.ports)
-            connections = cycle([stack.enter_context(closing(one)) for one in opened])
-            while time.monotonic() < from_s + duration_s:
-                connection, path = next(connections), f"{_CONTAINER}/{time.monotonic_ns()}"
-                for method, body in ("PUT", bytes(4 * KIB)), ("GET", None):
-                    started_s = time.monotonic()
-                    connection.request(method, path, body, self.headers)
+            connections = [stack.enter_context(closing(connection)) for connection in opened]
+            while due_s < end_s:
+                time.sleep(max(0, due_s - time.monotonic()))
+                for connection, method in product(connections, _BODIES):
+                    if (started_s := time.monotonic()) >= end_s:
+                        break
+                    path = f"{_CONTAINER}/{due_s}-{connection.port}"
+                    connection.request(method, path, _BODIES[method], self.headers)
                     response = connection.getresponse()
                     response.read()
                     if response.status >= 300:
                         raise RefusedRequestError(f"the quiet {method} got {response.status}")
-                    if started_s >= from_s:
-                        latencies_s[method].append(time.monotonic() - started_s)
-                    time.sleep(PAUSE_S)
+                    latencies_s[method].append(time.monotonic() - started_s)
+                due_s = max(due_s + interval_s, time.monotonic())
         return latencies_s

@@ -41,7 +41,7 @@ def test_tenfold_load_is_shed_and_the_rest_is_served(cloud):
     outcome = result.outcome
     assert outcome.sent >= 0.9 * FACTOR * result.peak_per_s * outcome.duration_s
     assert outcome.statuses[SHED] > 0
-    assert result.errors == 0
+    assert outcome.errors == 0
     metrics = request(cloud.port, "GET", "/-/metrics")[2].decode().splitlines()
     (shed,) = [line for line in metrics if line.startswith("atoll_requests_shed_total")]
     assert float(shed.split()[-1]) > 0
