@@ -12,6 +12,7 @@ from atoll.world import real_world
 from native.dispatch import supported_levels
 from native.md5 import LANES, Md5, update_together
 from storage.proxy.payloads.hashing import Hashes, HashLanes, hash_together
+from tests.atoll.fairness.test_priority import start_in_order
 
 
 @pytest.mark.parametrize("level", supported_levels())
@@ -79,3 +80,17 @@ async def test_a_cohort_and_two_threads_give_each_upload_its_hashes(size_bytes, 
     async with trio.open_nursery() as nursery:
         for number in range(19):
             nursery.start_soon(upload, number)
+
+
+async def test_quiet_accounts_get_all_lanes_but_one(autojump_clock, monkeypatch):
+    async def record(pairs):
+        turns.append(b"".join(piece for _, piece in pairs).decode())
+        await trio.sleep(1)
+
+    lanes, turns = HashLanes(real_world().threads), []
+    monkeypatch.setattr("storage.proxy.payloads.hashing.LEVEL", None)  # any level with vectors
+    monkeypatch.setattr(lanes, "_hash", record)
+    async with trio.open_nursery() as nursery:
+        names = "abcdefghijABCDEFGH"
+        await start_in_order(nursery, names, lambda name: lanes.update(Hashes(), name.encode()))
+    assert turns == ["a", "ABCDEFGb", "Hcdefghi", "j"]

@@ -15,6 +15,7 @@ from typing import Protocol
 import trio
 
 from atoll.cohort import keep_step
+from atoll.fairness.priority import has_priority
 from atoll.world import Threads
 from native.dispatch import LEVEL, Level
 from native.md5 import CAN_SHA256, LANES, Md5, SeparateSha256, update_together
@@ -101,6 +102,7 @@ class HashLanes:
     def __init__(self, threads: Threads) -> None:
         self._threads = threads.limited(LANES)  # disks that hang must not use them up
         self._waiting: dict[Hashes, memoryview] = {}
+        self._urgent: set[Hashes] = set()
         self._small: list[tuple[Hashes, memoryview]] = []
         self._was_shared = False
         self._turn: trio.Event | None = None
@@ -119,18 +121,27 @@ class HashLanes:
             await self._hash([(hashes, piece)])
             return
         self._waiting[hashes] = piece
+        if len(self._waiting) > 1 and has_priority():
+            self._urgent.add(hashes)
         try:
             while hashes in self._waiting:
-                await (self._hash_oldest() if self._turn is None else self._turn.wait())
+                await (self._hash_next() if self._turn is None else self._turn.wait())
         finally:
             self._waiting.pop(hashes, None)
+            self._urgent.discard(hashes)
 
-    async def _hash_oldest(self) -> None:
+    def _urgent_first(self) -> dict[Hashes, memoryview]:
+        """Return the waiting pieces, reordered. One lane is left to the oldest, so none starves."""
+        urgent = [pair for pair in self._waiting.items() if pair[0] in self._urgent]
+        return dict(urgent[: LANES - 1]) | self._waiting
+
+    async def _hash_next(self) -> None:
         turn = self._turn = trio.Event()
         try:
             if self._was_shared:
                 await trio.lowlevel.checkpoint()  # those of the last turn bring their next pieces
-            pairs = list(islice(self._waiting.items(), LANES))
+            waiting = self._urgent_first() if self._urgent else self._waiting
+            pairs = list(islice(waiting.items(), LANES))
             with trio.CancelScope(shield=True):  # others rely on it; it takes milliseconds of CPU
                 await self._hash(pairs)
             self._was_shared = len(self._waiting) > 1
