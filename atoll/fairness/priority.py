@@ -1,17 +1,21 @@
 """Queues in which the requests of quiet tenants go first.
 
-`atoll.http.admission` decides which requests have priority. Use these queues only where the order
-of the waiting tasks does not matter for correctness.
+`atoll.http.admission` decides which requests have priority. A request may lose its priority, but
+never gains it midway. Of these queues, only `Overtaking` keeps the order of one request's items.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterator, MutableSequence, Sequence
+from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import Final
+from typing import Final, TypeVar
 
 import trio
 
-from atoll.fairness.shares import NO_TENANT, URGENT, Shares
+from atoll.fairness.shares import NO_TENANT, URGENT, URGENT_IN_ROW_MAX, Shares
+
+T = TypeVar("T")
 
 
 class Priority:
@@ -20,20 +24,66 @@ class Priority:
     is_active = True
 
 
-_priority: Final[ContextVar[Priority | None]] = ContextVar("priority", default=None)
+request_priority: Final[ContextVar[Priority | None]] = ContextVar("priority", default=None)
+"""Set for the whole of a request that started with priority, even after it has lost it."""
 
 
 def start_priority() -> Priority:
     """Give priority to the current task and those that it starts, while the result is active."""
     priority = Priority()
-    _priority.set(priority)
+    request_priority.set(priority)
     return priority
+
+
+@contextmanager
+def prioritized() -> Iterator[None]:
+    """Give priority to a block of a task that also does other work."""
+    priority = Priority()
+    token = request_priority.set(priority)
+    try:
+        yield
+    finally:
+        priority.is_active = False
+        request_priority.reset(token)
 
 
 def has_priority() -> bool:
     """Return whether the current task serves a quiet tenant during an overload."""
-    priority = _priority.get()
+    priority = request_priority.get()
     return priority is not None and priority.is_active
+
+
+class Overtaking:
+    """Inserts items with priority into a queue, whose owner appends all others.
+
+    Nothing overtakes an item with priority. After every `URGENT_IN_ROW_MAX` of them, an older
+    ordinary item keeps its position, so that none starves.
+
+    Attributes:
+        fixed: how many entries at the front must not be overtaken, if positive. The owner subtracts
+            the number of entries that it removes there.
+    """
+
+    def __init__(self) -> None:
+        self.fixed = 0
+        self._in_row = 0
+
+    def insert(
+        self,
+        queue: MutableSequence[T],
+        entries: Sequence[T],
+        is_start: Callable[[T], bool] = lambda _: True,
+    ) -> None:
+        """Insert the entries of one item; `is_start` recognizes the first entry of any item."""
+        starts = (at for at in range(max(self.fixed, 0), len(queue)) if is_start(queue[at]))
+        if self._in_row == URGENT_IN_ROW_MAX:
+            self._in_row = 0
+            next(starts, None)
+        self._in_row += 1
+        self.fixed = next(starts, len(queue))
+        for entry in entries:
+            queue.insert(self.fixed, entry)
+            self.fixed += 1
 
 
 class PriorityLot:

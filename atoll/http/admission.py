@@ -18,7 +18,7 @@ from typing import Final, Protocol
 import trio
 
 from atoll.cohort import join
-from atoll.fairness.priority import Priority, start_priority
+from atoll.fairness.priority import Priority, request_priority, start_priority
 from atoll.fairness.shares import NO_TENANT, Shares
 from atoll.http.asgi import Scope
 
@@ -157,7 +157,9 @@ class Admission:
         """
         is_large = body_bytes is None or body_bytes > LARGE_BODY_BYTES
         ticket.slots = LARGE_BODY_SLOTS if is_large else 1
-        ticket.tenant = NO_TENANT
+        if ticket.tenant != NO_TENANT:  # the connection's previous request may have had priority
+            request_priority.set(None)
+            ticket.tenant = NO_TENANT
         if self._shares.free <= 0 or self._is_overloaded:
             return False
         self._grant(ticket)

@@ -9,10 +9,11 @@ from typing import Final, TypeAlias
 
 import trio
 
+from atoll.fairness.priority import has_priority, request_priority
 from atoll.ticking import rest
 from atoll.world import Stream, World
 from storage.model.attachments import detach
-from storage.model.mutation import Mutation, Outcome, pack_group, unpack_outcomes
+from storage.model.mutation import Mutation, Outcome, WriteEarly, pack_group, unpack_outcomes
 from storage.writer.early_writes import LastHint
 from storage.writer.frame import FrameDecoder, FrameError, frame, frame_before
 from storage.writer.outgoing import Outgoing
@@ -40,6 +41,11 @@ OnResult: TypeAlias = Callable[[CommitResult], None]
 """Receives the result of a commit, in the task that reads the connection. It must not raise."""
 GiveUp: TypeAlias = Callable[[], None]
 """Stops waiting for a commit: its result is not delivered any more. Does nothing after that."""
+
+
+def _may_overtake(group: Sequence[Mutation]) -> bool:
+    """An empty group is a barrier, and `LastHint` needs hints in the same order at both ends."""
+    return has_priority() and bool(group) and not isinstance(group[0], WriteEarly)
 
 
 class _Waiter:
@@ -135,6 +141,8 @@ class DiskClient:
         """Send a group without waiting. If that is impossible, send nothing and return None."""
         if not self._is_ready:
             return None
+        if request_priority.get() is not None and group and isinstance(group[0], WriteEarly):
+            return None  # the record would overtake its hint
         deadline = trio.current_time() + deadline_s
         return partial(self._forget, self._send_group(group, deadline, on_result, self._is_alone))
 
@@ -180,12 +188,15 @@ class DiskClient:
         self, group: Sequence[Mutation], deadline: float, on_result: OnResult, is_alone: bool
     ) -> int:
         self._number += 1
-        bare, image = detach(self._last_hint.shorten(group))
-        body = pack_group(self._number, bare)
+        is_urgent = request_priority.get() is not None and _may_overtake(group)
+        # The sign requests priority. Disk processes of 0.4.0 only echo the number.
+        number = -self._number if is_urgent else self._number
+        bare, image = detach(group if is_urgent else self._last_hint.shorten(group))
+        body = pack_group(number, bare)
         data = frame_before(body, len(image)) if image else frame(body)
-        self._outgoing.post(data, image, is_last=is_alone and not self._calls)
-        self._calls[self._number] = deadline, on_result
-        return self._number
+        self._outgoing.post(data, image, is_last=is_alone and not self._calls, is_urgent=is_urgent)
+        self._calls[number] = deadline, on_result
+        return number
 
     def _forget(self, number: int) -> None:
         self._calls.pop(number, None)

@@ -6,12 +6,18 @@ from typing import Final
 
 import trio
 
+from atoll.fairness.priority import Overtaking
 from atoll.world import Stream
 from atoll.world.real import SocketStream
 
 SHARED_BYTES_MAX: Final = 128 * 1024
 BUFFER_BYTES: Final = 2 * 1024 * 1024
 """The socket's. It should hold what a turn brings, or the rest waits for the end of the next."""
+
+
+def _starts_frame(part: bytes | memoryview) -> bool:
+    """Attachments, and the remainders of partial writes, are always queued as views."""
+    return isinstance(part, bytes)
 
 
 class Outgoing:
@@ -22,6 +28,7 @@ class Outgoing:
 
     def __init__(self) -> None:
         self._frames: list[bytes | memoryview] = []
+        self._overtaking = Overtaking()
         self._size_bytes = 0
         self._has_frames = trio.Event()
         self._idle: SocketStream | None = None
@@ -31,11 +38,20 @@ class Outgoing:
         """The size of the frames that wait for the next write."""
         return self._size_bytes
 
-    def post(self, data: bytes, attachment: bytes | memoryview = b"", *, is_last: bool) -> None:
-        """Have a frame sent, after all earlier ones; at once if no other is expected."""
-        self._frames.append(data)
-        if attachment:
-            self._frames.append(attachment)
+    def post(
+        self,
+        data: bytes,
+        attachment: bytes | memoryview = b"",
+        *,
+        is_last: bool,
+        is_urgent: bool = False,
+    ) -> None:
+        """Have a frame sent, at once if no other is expected. Only an urgent one overtakes."""
+        parts: list[bytes | memoryview] = [data, memoryview(attachment)] if attachment else [data]
+        if is_urgent:
+            self._overtaking.insert(self._frames, parts, _starts_frame)
+        else:
+            self._frames += parts
         self._size_bytes += len(data) + len(attachment)
         if self._idle is not None and (is_last or self._size_bytes >= SHARED_BYTES_MAX):
             self._send_some(self._idle)
@@ -53,12 +69,14 @@ class Outgoing:
             sent_bytes -= len(frames[count])
             count += 1
         del frames[:count]
+        self._overtaking.fixed -= count
         if sent_bytes:
             frames[0] = memoryview(frames[0])[sent_bytes:]
 
     def _take(self, count: int) -> bytes | memoryview:
         frames = self._frames[:count]
         del self._frames[:count]
+        self._overtaking.fixed -= count
         data = frames[0] if count == 1 else b"".join(frames)
         self._size_bytes -= len(data)
         return data

@@ -13,6 +13,7 @@ from typing import TypeVar
 
 import trio
 
+from atoll.fairness.priority import Overtaking
 from atoll.ticking import note_activity
 from atoll.world import Listener, Stream, World
 from storage.device.timing import DiskTimer
@@ -62,6 +63,7 @@ class DiskService:
         self._is_quick = False
         self._lone: Outgoing | None = None  # the client whose one group was the last, quick batch
         self._waiting: deque[_Waiting] = deque()
+        self._overtaking = Overtaking()
         self._waiting_bytes = 0
         self._turn = trio.StrictFIFOLock()
         self._has_waiting = trio.Event()
@@ -134,11 +136,16 @@ class DiskService:
                 try:
                     packed, image = split_frame(body)
                     number, group = unpack_group(packed)
+                    is_urgent = number < 0
                     if image:
                         group = last_hint.restore(attach(group, image))
                 except (ValueError, TypeError, IndexError) as error:
                     raise FrameError(f"no group of mutations: {error}") from error
-                self._waiting.append(_Waiting(answers, number, group, len(body)))
+                waiting = _Waiting(answers, number, group, len(body))
+                if is_urgent:
+                    self._overtaking.insert(self._waiting, [waiting])
+                else:
+                    self._waiting.append(waiting)
                 self._waiting_bytes += len(body)
             if self._lone is answers and len(self._waiting) == 1 and not self._has_waiting.is_set():
                 await self._commit()  # it does not wait
@@ -168,6 +175,7 @@ class DiskService:
             batch.append(self._waiting.popleft())
             size_bytes += batch[-1].size_bytes
         self._waiting_bytes -= size_bytes
+        self._overtaking.fixed -= len(batch)
         if not self._waiting and self._has_waiting.is_set():
             self._has_waiting = trio.Event()
         self._blocked_clients.unpark_all()

@@ -6,7 +6,7 @@ from functools import partial
 import pytest
 import trio
 
-from atoll.fairness.priority import has_priority
+from atoll.fairness.priority import has_priority, request_priority
 from atoll.http import admission as module
 from atoll.http.admission import SHED, Admission, release_slot
 from atoll.http.limits import Limits
@@ -167,6 +167,16 @@ async def test_a_stop_does_not_wait_for_the_pace_of_refusals(autojump_clock):
         Service(echo, Limits(), real_world().clock, print, admission=server.admission).stop()
         await trio.sleep(0.5)
         assert len(server.served) + len(server.shed) == 1000
+
+
+async def test_the_next_request_of_a_connection_inherits_no_priority():
+    admission = Admission(lambda _: False, identify=tenant_of)
+    ticket = admission.open(FastClient())
+    await admission.wait(ticket, {"tenant": "quiet"})
+    assert has_priority()
+    admission.leave(ticket)
+    assert admission.try_enter(ticket, 0)
+    assert request_priority.get() is None
 
 
 async def test_a_burst_is_not_shed(autojump_clock):
