@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from contextvars import copy_context
 from typing import Any
+from weakref import WeakKeyDictionary
 
 import trio
 from typing_extensions import Buffer
 
+from atoll.fairness.priority import Priority
 from atoll.log import get_logger
 from atoll.world import Stream, World
 from atoll.world.real import SocketStream
@@ -24,8 +27,8 @@ log = get_logger()
 class Peer:
     """A node at one address.
 
-    Small calls share one connection. Large bodies use other connections, so that a small call never
-    waits behind a large body.
+    Small calls and commits share one connection. Large bodies use other connections, so that small
+    calls do not wait behind them. Requests with priority get a further one during an overload.
 
     Args:
         world: network and random numbers.
@@ -52,6 +55,11 @@ class Peer:
         dial = _Dial(world, identity, address, settings, node_id, tls)
         self._small = _Link(dial, is_lazy=False)
         self._bulk = [_Link(dial, is_lazy=True) for _ in range(settings.bulk_connections)]
+        self._dial = dial
+        self._express: _Link | None = None
+        self._routes: WeakKeyDictionary[Priority, Connection | None] = WeakKeyDictionary()
+        self._nursery: trio.Nursery | None = None
+        self._context = copy_context()
 
     @property
     def is_up(self) -> bool:
@@ -101,6 +109,28 @@ class Peer:
         async with trio.open_nursery() as nursery:
             for link in (self._small, *self._bulk):
                 nursery.start_soon(link.run)
+            self._nursery, self._express = nursery, None
+
+    def express(self, priority: Priority) -> Connection | None:
+        """Return the connection for a request with priority; None if it must use the usual one.
+
+        No request waits for this connection to be made. A request keeps its first route even after
+        it has lost its priority, because its calls could otherwise overtake each other.
+        """
+        if priority not in self._routes:
+            self._routes[priority] = self._open_express() if priority.is_active else None
+        connection = self._routes[priority]
+        return connection if connection is not None and connection.is_open else None
+
+    def _open_express(self) -> Connection | None:
+        if self._nursery is None or not self._nursery.child_tasks:  # it is not running
+            return None
+        if self._express is None:
+            self._express = _Link(self._dial, is_lazy=True)
+            # The task outlives the current request, so it must not inherit its context.
+            self._context.run(self._nursery.start_soon, self._express.run)
+        self._express.request()
+        return self._express.connection
 
     async def call(
         self, method: str, arguments: tuple[Any, ...], deadline_s: float, data: Buffer = b""
@@ -211,6 +241,12 @@ class _Link:
         if not is_lazy:
             self._wanted.set()
 
+    def request(self) -> None:
+        """Start to connect, if the link is idle."""
+        if not self._wanted.is_set():
+            self._wanted.set()
+            self._lost_at = trio.current_time()
+
     async def connected(self, deadline: float) -> Connection:
         """Return the connection; wait for it unless an attempt was refused or it takes too long.
 
@@ -219,9 +255,8 @@ class _Link:
             NotSentError: there was no connection in time.
         """
         address = self._dial.address
-        if not self._wanted.is_set():
-            self._wanted.set()
-            self._lost_at = trio.current_time()
+        if self.connection is None or not self.connection.is_open:
+            self.request()
         while True:
             connection = self.connection
             if connection is not None and connection.is_open:

@@ -10,6 +10,7 @@ from typing import Any
 import trio
 from typing_extensions import Buffer
 
+from atoll.fairness.priority import has_priority, request_priority
 from storage.device.payload import PayloadDamagedError
 from storage.model.attachments import detach
 from storage.model.blocks import BLOCK_SIZE_BYTES
@@ -209,8 +210,10 @@ class RemoteReplica:
         self, group: Sequence[Mutation], deadline_s: float, on_result: OnResult
     ) -> GiveUp | None:
         """Send a group without waiting, if the connection has capacity for it."""
-        connection = self._peer.ready
-        if connection is None:
+        priority = request_priority.get()
+        express = None if priority is None else self._peer.express(priority)
+        connection = express or self._peer.ready
+        if connection is None or (express is not None and express.is_full):
             return None
         arguments, data = self._encode(group, deadline_s, True)
         try:
@@ -226,7 +229,9 @@ class RemoteReplica:
         arguments, data = self._encode(group, deadline_s, is_vote)
         try:
             is_bulk = any(isinstance(one, PackFragment) for one in group)
-            via = await self._peer.bulk(deadline_s) if is_bulk else self._peer
+            priority = request_priority.get()
+            express = None if priority is None else self._peer.express(priority)
+            via = await self._peer.bulk(deadline_s) if is_bulk else express or self._peer
             result = self._result_of(await via.call("commit", arguments, deadline_s, data))
         except errors.RpcError as error:
             raise self._commit_error(error) from error
@@ -240,9 +245,11 @@ class RemoteReplica:
         """Return the arguments and data of a commit. An image is the data, if there is one."""
         arguments = self._number, self._device_id, self._epochs.asking, deadline_s, is_vote
         bare, image = detach(group)
+        # The sign requests priority. Nodes of 0.4.0 ignore the number.
+        number = -1 if request_priority.get() is not None and has_priority() else 0
         if image:
-            return (*arguments, pack_group(0, bare)), image
-        return arguments, pack_group(0, bare)
+            return (*arguments, pack_group(number, bare)), image
+        return arguments, pack_group(number, bare)
 
     def _deliver(self, on_result: OnResult, call: Call) -> None:
         error = call.error
@@ -272,7 +279,9 @@ class RemoteReplica:
         Raises:
             RpcError: the call failed, or its answer cannot be decoded.
         """
-        reply: Reply = await self._peer.call(
+        priority = request_priority.get()
+        express = None if priority is None else self._peer.express(priority)
+        reply: Reply = await (express or self._peer).call(
             method,
             (self._number, self._device_id, self._epochs.asking, *arguments),
             self._read_deadline_s,

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import nullcontext
 from functools import partial
 from typing import Any, NamedTuple, NoReturn
 
+from atoll.fairness.priority import prioritized
 from atoll.world import DiskError, DiskFullError
 from storage.device.payload import PayloadDamagedError
 from storage.model.attachments import attach
@@ -253,10 +255,11 @@ class ReplicaService:
 
     async def _commit(self, session: Session, arguments: tuple[Any, ...], data: Data) -> Reply:
         number, device_id, epoch, deadline_s, is_vote = arguments[:5]
-        replica, group = self.voter(number, device_id, epoch), _group(arguments, data)
+        replica = self.voter(number, device_id, epoch)
+        group, is_urgent = _group(arguments, data)
         try:
             apply = replica.commit if is_vote else replica.take
-            with self.epochs.serving(epoch):
+            with self.epochs.serving(epoch), prioritized() if is_urgent else nullcontext():
                 outcomes = await apply(group, deadline_s)
         except Exception as error:
             _tell(error)
@@ -269,7 +272,12 @@ class ReplicaService:
         if not is_vote:
             return None
         replica, vote = self.voter(number, device_id, epoch), _Vote(self.epochs, epoch, respond)
-        give_up = replica.start_commit(_group(arguments, data), deadline_s, vote.deliver)
+        group, is_urgent = _group(arguments, data)
+        if is_urgent:
+            with prioritized():
+                give_up = replica.start_commit(group, deadline_s, vote.deliver)
+        else:
+            give_up = replica.start_commit(group, deadline_s, vote.deliver)
         if give_up is None:
             return None
         self.epochs.begin_serving(epoch)
@@ -298,11 +306,12 @@ class _Vote:
         give_up()
 
 
-def _group(arguments: tuple[Any, ...], data: Data) -> list[Mutation]:
+def _group(arguments: tuple[Any, ...], data: Data) -> tuple[list[Mutation], bool]:
+    """Return the group of a commit, and whether it has priority."""
     try:
-        if packed := arguments[5:]:
-            return attach(unpack_group(packed[0])[1], data)
-        return unpack_group(data)[1]
+        packed = arguments[5:]
+        number, group = unpack_group(packed[0] if packed else data)
+        return attach(group, data) if packed else group, number < 0
     except (ValueError, TypeError, IndexError) as error:
         raise errors.CallRefusedError(f"no group of mutations: {error}") from error
 
