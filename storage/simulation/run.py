@@ -32,6 +32,7 @@ from storage.simulation.master_keys import MasterKeys
 from storage.simulation.operators import Operators
 from storage.simulation.pack_faults import PackFaults
 from storage.simulation.policy_moves import PolicyMoves
+from storage.simulation.priorities import Priorities
 from storage.simulation.quiet import Quiet
 from storage.simulation.reshards import Reshards
 from storage.simulation.revocations import Revocations
@@ -96,6 +97,7 @@ ACTIVITIES: tuple[type[Activity], ...] = (
     HealthWatch,
     SmallPages,
     WriteShortcuts,
+    Priorities,
 )
 """All that a run may have besides its plain clients, machine faults and device operators."""
 
