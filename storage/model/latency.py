@@ -29,6 +29,21 @@ STRIKES_MAX: Final = 5.0
 SUSPECT_STRIKES: Final = 2.5
 FORGIVENESS: Final = 1 / 32
 """Of a strike, for each timely answer. Strikes add up if more than this share is late."""
+STRIKE_MEMORY_S: Final = 30.0
+"""A strike that comes so long after the last one starts a new slowdown."""
+RISE_RATIO: Final = 1.5
+RISE_S: Final = 0.001
+"""A latency that exceeds the usual one by this ratio and margin may only show a stall."""
+HOLD_RATIO: Final = 0.5
+HOLD_S_MIN: Final = 0.25
+
+
+def _hold_s(slowdown_s: float) -> float:
+    """Return how much longer a slowdown is assumed to last, given how long it has lasted.
+
+    A device that is avoided gets no requests, so it cannot show that it has recovered.
+    """
+    return min(max(HOLD_RATIO * slowdown_s, HOLD_S_MIN), FRESH_S)
 
 
 class Meter:
@@ -39,11 +54,15 @@ class Meter:
         self._latest = [0.0] * SAMPLES_MIN
         self._count = 0
         self._typical_s = 0.0
+        self._usual_s = 0.0  # the typical latency before it rose
+        self._rise_began_s = math.inf
+        self._rise_ends_s = -math.inf
         self._expires_s = -math.inf
         self._limit_s = 0.0
         self._refresh_count = 0
         self._strikes = 0.0
         self._struck_s = -math.inf
+        self._late_since_s = -math.inf
         self._penalty_s = 0.0
         self._penalty_ends_s = -math.inf
 
@@ -55,6 +74,12 @@ class Meter:
         self._count += 1
         # The minimum ignores pauses of this process, and notices a recovery at once.
         self._typical_s = min(latest)
+        has_risen = self._usual_s > 0 and self._typical_s > RISE_RATIO * self._usual_s + RISE_S
+        if has_risen and now_s < self._rise_began_s + FRESH_S / HOLD_RATIO:
+            self._rise_began_s = min(self._rise_began_s, began_s)
+            self._rise_ends_s = now_s + _hold_s(now_s - self._rise_began_s)
+        else:
+            self._usual_s, self._rise_began_s = self._typical_s, math.inf
         if now_s >= self._expires_s:
             self._refresh_count = 0
         self._expires_s = now_s + FRESH_S
@@ -66,15 +91,18 @@ class Meter:
 
         Its true latency may be unknown, so a penalty stands in for it. That grows, and lasts
         longer, with each strike. Requests that were in flight together count as one strike.
+        One stall can cause several strikes, so `_hold_s` limits the penalty's duration.
         """
         strikes = self._strikes
         self.record(began_s, now_s)
         self._refresh_count, self._strikes = 0, strikes
         if began_s >= self._struck_s:
+            if strikes <= 0 or began_s > self._struck_s + STRIKE_MEMORY_S:
+                self._late_since_s = began_s
             self._struck_s = now_s
             self._strikes = strikes = min(strikes + 1, STRIKES_MAX)
         duration_s = max(PENALTY_S_MIN, 10 * (now_s - began_s)) * math.pow(4, strikes - 1)
-        ends_s = now_s + min(duration_s, FRESH_S)
+        ends_s = now_s + min(duration_s, _hold_s(now_s - self._late_since_s))
         if ends_s > self._penalty_ends_s:
             self._penalty_s, self._penalty_ends_s = (now_s - began_s) * (1 + strikes), ends_s
 
@@ -87,7 +115,9 @@ class Meter:
         """Return how long a request is expected to take; 0 if that is unknown."""
         if now_s < self._penalty_ends_s:
             return max(self._penalty_s, self._typical_s)
-        return self._typical_s if now_s < self._expires_s else 0.0
+        if now_s < self._rise_ends_s:
+            return self._typical_s
+        return self._usual_s if now_s < self._expires_s else 0.0
 
     def limit_s(self, now_s: float) -> float | None:
         """Return a latency that about one request in a hundred exceeds; None if it is unknown."""

@@ -22,8 +22,6 @@ HEDGE_COST: Final = 20
 """A read that native code gives up is repeated in Python, at many times the cost."""
 FALLBACK_S: Final = 0.005
 """About how long that takes. A device is avoided only if this would save time."""
-STALL_MEMORY_S: Final = 30.0
-"""A device is avoided after a stall has ended only if it had another within this time."""
 
 
 class BlockLatency:
@@ -33,7 +31,6 @@ class BlockLatency:
         self._latencies = latencies
         self._alternatives: dict[int, set[int]] = {}
         self._nodes: dict[int, str] = {}
-        self._stalled_at_s: dict[int, float] = {}
 
     def add_holders(self, sites: Iterable[Site]) -> None:
         """Note the devices that have the copies or fragments of one segment."""
@@ -57,23 +54,15 @@ class BlockLatency:
             delay_s = max(latencies.delay_s(number, spare, now_s), PATIENCE_S_MIN)
         latencies.count_requests(responses / HEDGE_COST)
         hedges, stall_s = channel.take_hedges()
-        if not self._has_stalled(number):
-            stall_s = min(stall_s, PATIENCE_S_MIN)  # the penalty lasts ten times as long
         for wait_s in channel.waits_s(responses):
-            is_stall = wait_s > BACKOFF * delay_s
-            record = meter.record_late if is_stall and self._has_stalled(number) else meter.record
+            record = meter.record_late if wait_s > BACKOFF * delay_s else meter.record
             record(now_s - wait_s, now_s)
-            if is_stall:
-                self._stalled_at_s[number] = now_s
         if hedges:
             latencies.count_hedges(hedges)
             meter.record_late(now_s - stall_s, now_s)
         if spare is not None:
             patience_s = latencies.patience_s(number, spare, delay_s)
             channel.set_limits(patience_s, is_avoided=self.is_slow(number))
-
-    def _has_stalled(self, number: int) -> bool:
-        return trio.current_time() < self._stalled_at_s.get(number, -math.inf) + STALL_MEMORY_S
 
     def _is_far(self, number: int, others: Iterable[int]) -> bool:
         """Tell whether a device's link is much slower than the alternatives on other nodes."""

@@ -74,6 +74,11 @@ async def get_range(store, container):
     await get(store, container, 100)
 
 
+async def head(store, container):
+    request_scope.set(RequestScope())
+    assert (await store.object(container, "o")).size_bytes == SIZE_BYTES
+
+
 async def listing(store, container):
     assert len(await store.list_objects(container, Query())) == 1
 
@@ -107,6 +112,35 @@ async def test_a_slow_device_is_avoided_until_it_recovers(autojump_clock, policy
         await trio.sleep(FRESH_S)
         await durations(10, read, memory.store, container)
         assert network.requests[busiest] >= 0.9 * requests
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("stalled_count", [1, 3], ids=["hedged", "awaited"])
+@pytest.mark.parametrize(("policy", "read"), [("3", head), ("3", get), ("ec:2+2", get_range)])
+async def test_devices_are_used_soon_after_a_stall(autojump_clock, policy, read, stalled_count):
+    async def travel(number):
+        await trio.sleep_until(resumes_s if number in stalled else 0)
+        await Network.travel(network, number)
+
+    async def keep_reading():
+        while trio.current_time() < resumes_s:
+            await read(memory.store, container)
+            await trio.sleep(0.05)
+
+    async with cluster(policy, network := Network()) as (memory, container):
+        for _ in range(2):  # the first reads try all devices
+            network.requests.clear()
+            await durations(10, read, memory.store, container)
+        usual = network.requests.copy()
+        stalled = sorted(memory.devices, key=lambda one: -usual[one])[:stalled_count]
+        network.travel, resumes_s = travel, trio.current_time() + 0.7
+        async with trio.open_nursery() as nursery:
+            for _ in range(8):
+                nursery.start_soon(keep_reading)
+        await trio.sleep_until(resumes_s + 1)
+        network.requests.clear()
+        await durations(10, read, memory.store, container)
+        assert all(network.requests[one] >= 0.8 * count for one, count in usual.items())
 
 
 @pytest.mark.sample(clients=[20])

@@ -90,3 +90,30 @@ async def test_only_repeated_stalls_have_a_long_penalty(
         await trio.sleep(0.5)
         assert latency.is_slow(1) == is_slow
         await trio.sleep(interval_s)
+
+
+@pytest.mark.parametrize("hiccup_s", [0.03, 0.15, 0.7])
+async def test_a_stall_is_forgiven_after_many_timely_responses(autojump_clock, hiccup_s):
+    latency = BlockLatency(Latencies({}, {}).blocks)
+    latency.add_holders([Site("a", 0), Site("b", 1)])
+    for stall_s in (hiccup_s, 0.7, 0.7):
+        for number in (0, 1) * 4:
+            report(latency, number, SSD * 4)
+        await trio.sleep(stall_s)
+        report(latency, 1, [stall_s, *SSD], stall_s)
+        await trio.sleep(0.5)
+        assert not latency.is_slow(1)
+
+
+async def test_a_device_that_stays_slow_is_rarely_tried(autojump_clock):
+    latency, trials_s = BlockLatency(Latencies({}, {}).blocks), []
+    latency.add_holders([Site("a", 0), Site("b", 1)])
+    report(latency, 1, SSD)
+    while trio.current_time() < 100:
+        report(latency, 0, SSD)
+        await trio.sleep(0.25)
+        if not latency.is_slow(1):
+            trials_s.append(trio.current_time())
+            report(latency, 1, [0.05] * 4, 0.05)
+    assert len(trials_s) < 20
+    assert trials_s[-1] - trials_s[-2] >= FRESH_S
