@@ -100,6 +100,11 @@ class BlockChannel:
         return bool(self.pointer.first)
 
     @property
+    def is_stalled(self) -> bool:
+        """Whether it refuses requests until those that were given up are answered."""
+        return bool(lib.block_channel_is_stalled(self.pointer))
+
+    @property
     def responses(self) -> int:
         """How many requests have ended."""
         return int(self.pointer.responses)

@@ -5,6 +5,7 @@ import random
 import select
 import socket
 import struct
+import time
 from array import array
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
@@ -93,6 +94,23 @@ def test_uncached_reads_arrive_in_order_whatever_their_hints(tmp_path):
         assert all(near.recv(len(one), socket.MSG_WAITALL) == one for one in expected)
 
 
+@pytest.mark.parametrize("folder", ["open", "payload"])
+def test_long_responses_pass_a_full_socket(tmp_path, folder):
+    data, name, length = random.Random(2).randbytes(2**21), f"{folder}/a", 2**18 - 1
+    (tmp_path / folder).mkdir()
+    (tmp_path / name).write_bytes(data)
+    near, far = socket.socketpair()
+    far.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, BLOCK_BYTES)
+    channel = blocks.ServedChannel(NativeStream(SocketStream(far)))
+    with near, far, ThreadPoolExecutor() as threads, closing(channel):
+        threads.submit(channel.serve, tmp_path, 60)
+        for offset in (*range(0, len(data), length), 0):
+            near.sendall(struct.pack("<QII", offset, length, len(name)) + name.encode())
+            piece = data[offset : offset + length]
+            expected = struct.pack("<I", length) + piece if len(piece) == length else bytes(4)
+            assert near.recv(len(expected), socket.MSG_WAITALL) == expected
+
+
 def with_checksum_of_zeroes():
     """Adding the polynomial to a message does not change its CRC."""
     data = (0x82F63B78 << 1 | 1).to_bytes(BLOCK_BYTES, "little")
@@ -179,11 +197,33 @@ def test_a_late_read_fails_and_its_response_is_discarded():
         channel.connect(stream)
         channel.set_limits(0.001, is_avoided=False)
         assert missing(response[:100]) == [0]
+        assert channel.is_stalled
         channel.set_limits(60, is_avoided=False)
         assert missing(response[100:]) == [0], "no request queues behind a late one"
         client.receive()
+        assert not channel.is_stalled
         assert channel.take_hedges() == (1, *channel.waits_s(1))
         assert missing(response) == []
         channel.set_limits(60, is_avoided=True)
         assert missing() == [0]
         channel.disconnect()
+
+
+def test_a_scattered_read_is_given_up_later():
+    data = random.Random(0).randbytes(32 * BLOCK_BYTES)
+    table = blocks.LocationTable(client := blocks.BlockClient())
+    channel = blocks.BlockChannel(client)
+    table.set(1, blocks.Location([blocks.DeviceFile(channel, "a")], len(data), len(data), 0, None))
+    near, far = socket.socketpair()
+    with near, far, closing(blocks.ReadQueue()) as queue:
+        stream = NativeStream(SocketStream(near))
+        channel.connect(stream)
+        channel.set_limits(0.001, is_avoided=False)
+        began_s = time.monotonic()
+        queue.start(table, 0, array("Q", places_of(data))[::-1])
+        while not (read := queue.take()):
+            assert select.select([client.descriptor()], [], [], 30)[0]
+            client.receive()
+        channel.disconnect()
+        assert time.monotonic() - began_s > 0.06
+        assert read.missing == list(range(32))

@@ -88,7 +88,7 @@ struct block_channel {
     int is_unsent;
     /* Hedging. A wait lasts from a request, or from the preceding response if that is later. */
     int is_avoided;                /* requests fail at once */
-    int64_t patience_us;           /* after so long a wait, the reads in flight fail; 0: never */
+    int64_t patience_us;           /* the reads in flight fail after at least this wait; 0: never */
     int64_t waits_us[BLOCK_WAITS]; /* a ring, indexed by `responses` */
     uint64_t hedges;               /* requests that have failed for that reason */
     int64_t stall_us;              /* the longest wait for one of them */
@@ -101,6 +101,9 @@ int block_channel_connect(struct block_channel *channel, struct connection *conn
 
 /* Fails the requests in flight. Errors of the connection do that, too. */
 void block_channel_disconnect(struct block_channel *channel);
+
+/* Whether requests that were given up still await their responses. New ones fail until then. */
+int block_channel_is_stalled(const struct block_channel *channel);
 
 /* Queues a request, which block_read_settle later settles. Returns 0 or -1. */
 int block_channel_request(struct block_channel *channel, const char *name, uint64_t offset,
@@ -167,7 +170,7 @@ struct block_read {
     struct block_queue *queue;
     struct block_client *client;
     struct block_tag tag;
-    size_t count, unsettled;
+    size_t count, requests, unsettled;
     int is_intact;           /* once it has finished: whether no block is missing */
     uint64_t *places;
     uint8_t *data;

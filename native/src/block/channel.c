@@ -13,6 +13,8 @@
 enum {
     HEADER_BYTES = sizeof(uint32_t),
     DIRECT_BYTES = 32 * 1024, /* so much of one response is received in place */
+    REPEAT_US = 2000,         /* about what it costs to repeat a request as an object read */
+    REPEATS_MAX = 100,
     EVENTS = 64
 };
 
@@ -63,12 +65,19 @@ static void give_up(struct block_channel *channel)
     }
 }
 
+/* Giving up a scattered read pays only after a longer wait, because each of its requests is repeated. */
+static int64_t patience_us(const struct block_channel *channel)
+{
+    size_t repeats = channel->first && channel->first->read ? channel->first->read->requests - 1 : 0;
+    return channel->patience_us + REPEAT_US * (int64_t)(repeats < REPEATS_MAX ? repeats : REPEATS_MAX);
+}
+
 /* Responses do not move the timer, so it costs one system call in each period of patience. */
 static void check_timer(struct block_channel *channel, int64_t time_us)
 {
     if (!channel->timer_us || time_us < channel->timer_us)
         return;
-    int64_t due_us = channel->since_us + channel->patience_us;
+    int64_t due_us = channel->since_us + patience_us(channel);
     int is_waiting = channel->first && channel->patience_us;
     if (is_waiting && due_us <= time_us)
         give_up(channel);
@@ -105,6 +114,11 @@ void block_channel_disconnect(struct block_channel *channel)
         settle_first(channel);
 }
 
+int block_channel_is_stalled(const struct block_channel *channel)
+{
+    return channel->first && !channel->first->read;
+}
+
 static int reserve(struct block_channel *channel, size_t length)
 {
     size_t needed = channel->out_length + length;
@@ -124,12 +138,13 @@ int block_channel_request(struct block_channel *channel, const char *name, uint6
     uint16_t name_length = (uint16_t)strlen(name);
     struct block_request request = {htole64(offset), htole32(length), htole16(name_length), htole16(hint)};
     struct block_part *part;
-    if (channel->is_avoided || (channel->first && !channel->first->read))
+    if (channel->is_avoided || block_channel_is_stalled(channel))
         return -1;
     if (!channel->connection || reserve(channel, sizeof request + name_length) ||
         !(part = malloc(sizeof *part)))
         return -1;
     *part = (struct block_part){.read = read, .data = data, .length = length};
+    read->requests++;
     if (!channel->first)
         channel->since_us = now_us();
     if (channel->patience_us && !channel->timer_us)

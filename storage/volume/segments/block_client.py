@@ -37,7 +37,7 @@ from storage.volume.segments.copies import Copies
 
 DEADLINE_S: Final = 1.0
 """A device hangs if it has answered none of its requests between two checks, this far apart."""
-UPDATES: Final = 4
+UPDATES: Final = 8
 """How often a channel in use is measured between two such checks."""
 RETRY_S: Final = 2.0
 RETRY_S_MAX: Final = 60.0
@@ -81,7 +81,9 @@ class Devices:
             nursery.start_soon(self._dispatch)
 
     def is_avoided(self, site: Site) -> bool:
-        """Return whether a device is slow, or has failed recently."""
+        """Return whether a device is stalled or slow, or has failed recently."""
+        if site in self._devices and self._devices[site].channel.is_stalled:
+            return True
         return self._has_failed(site) or self.latency.is_slow(site.device)
 
     def bypassed(self, sites: Sequence[Site]) -> Site | None:

@@ -34,7 +34,7 @@ from storage.volume.segments.block_client import RETRY_S, Devices
 from storage.volume.segments.copies import Copies
 from storage.volume.segments.layout import PIECE_BLOCKS, ClosedHead, FileName, object_name
 from storage.volume.segments.sources import ClosedSource, ImageSource, OpenSource, ReadSlots, Source
-from storage.volume.waiting import gather
+from storage.volume.waiting import Signal, gather
 
 BUDGET_BYTES_PER_SOURCE: Final = 2**16
 """Locations get a sixteenth of the memory budget. Each takes a few KiB, and no descriptor."""
@@ -43,8 +43,8 @@ SOURCE_S_MAX: Final = 3600.0
 GAP_BLOCKS_MAX: Final = 16
 """A fallback reads blocks that are no further apart in one call."""
 FILL_PAGES_MAX: Final = 512
-RETURN_INTERVAL_S: Final = 1.0
-RETURNS_MAX: Final = 256
+RETURN_INTERVAL_S: Final = 0.1
+RETURNS_MAX: Final = 64
 MOVES_MAX: Final = 8
 AROUND_BLOCKS: Final = 32 * PAGE_WORDS
 """The leaves for so many blocks are loaded together: most of the cost is for each call."""
@@ -62,6 +62,7 @@ class Readers:
         self._readers: WeakValueDictionary[str, Reader] = WeakValueDictionary()
         self._local_devices: set[int] = set()
         self.detours: dict[tuple[Reader, int], Site] = {}
+        self.detoured = Signal()
         self.postponed: set[tuple[Reader, int]] = set()  # segments to relocate in the background
         copies.on_remove = self._forget
         if self.devices.is_native:
@@ -71,13 +72,13 @@ class Readers:
         """Return segments to nearer devices that were avoided; few at first, as a trial."""
         limit = 1
         while True:
+            await self.detoured.until(lambda: self.detours or self.postponed)
             await rest(RETURN_INTERVAL_S)
             usable = {one for one in set(self.detours.values()) if not self.devices.is_avoided(one)}
             due = [key for key, site in self.detours.items() if site in usable][:limit]
             postponed, self.postponed = self.postponed, set()
-            for reader, number in (*due, *postponed):
-                await reader.relocate(number)
-            limit = min(4 * limit, RETURNS_MAX) if due else 1
+            await gather(lambda key: key[0].relocate(key[1]), postponed.union(due))
+            limit = min(4 * limit, RETURNS_MAX) if due and self.detours else 1
 
     def of(self, family: str) -> Reader:
         """Return the reader of a family."""
@@ -173,9 +174,12 @@ class Reader:
             if page_map.read(block, 1)[0] == place:  # else it was overwritten, and cleaned away
                 raise DamagedError(f"block {block} is damaged: {_name(place)}")
 
+    def _has_spare_memory(self, page_map: PageMap) -> bool:
+        return page_map.size_bytes // BLOCK_BYTES <= self._copies.budget.pages_max // 2
+
     async def _fill_around(self, page_map: PageMap, address: int) -> None:
         """While memory is plentiful, load a leaf and those neighbours that native code can read."""
-        if page_map.size_bytes // BLOCK_BYTES > self._copies.budget.pages_max // 2:
+        if not self._has_spare_memory(page_map):
             return
         first = address - address % AROUND_BLOCKS
         async with self._locks[f"{id(page_map)}/{first}"]:
@@ -264,33 +268,43 @@ class Reader:
         return missing
 
     async def relocate(self, number: int) -> bool:
-        """Look for a segment's files, unless that was just done; return whether any was found."""
-        source, now_s = self._sources.get(number), trio.current_time()
-        if source is None or now_s < source.located_at + RETRY_S:
+        """Look for a segment's files; return whether another native read is worth trying.
+
+        The search is skipped if it was just done, and the same device would be bypassed.
+        """
+        if (source := self._sources.get(number)) is None:
             return False
-        source.located_at = now_s
-        location = await source.locate(self._devices)
-        if self._sources.get(number) is source:
-            self._note_detour(number, source)
-            if location:
-                self.files.set(number, location)
-        return location is not None
+        began_s = trio.current_time()
+        async with self._locks[f"relocate/{number}"]:
+            if source.located_at > began_s:  # another task has done it meanwhile
+                return True
+            if not source.update_bypassed(self._devices) and began_s < source.located_at + RETRY_S:
+                return False
+            location = await source.locate(self._devices)
+            source.located_at = trio.current_time()
+            if self._sources.get(number) is source:
+                self._note_detour(number, source)
+                if location:
+                    self.files.set(number, location)
+            return location is not None
 
     def _postpone_relocation(self, number: int) -> bool:
         """Leave a segment to `Readers` if a bypassed device explains a miss; return whether so."""
         site = self._readers.detours.get((self, number))
         if site is None:
             return False
-        if self._devices.is_avoided(site):
-            if not self._sources[number].lacks_fragments:
-                return False
-            self._readers.postponed.add((self, number))
+        if self._devices.is_avoided(site) and not self._sources[number].lacks_fragments:
+            return False
+        self._readers.postponed.add((self, number))
         return True
 
     def _note_detour(self, number: int, source: Source) -> None:
         self._readers.detours.pop((self, number), None)
+        if not source.bypassed:  # a device may have failed while the files were looked for
+            source.update_bypassed(self._devices)
         if source.bypassed:
             self._readers.detours[self, number] = source.bypassed
+            self._readers.detoured.notify()
 
     async def _search(
         self, places: Sequence[int], data: bytearray, wanted: tuple[int, list[int]]

@@ -37,6 +37,7 @@ class Source:
     bypassed: Site | None = None
     lacks_fragments = False
     _files: Sequence[DeviceFile | None] = ()
+    _sites: Sequence[Sequence[Site]] = ()  # for each file, the devices that may have it
 
     def slot(self, place: int) -> int | None:
         """Return the position of a block for `fallbacks`; None if it is not stored."""
@@ -50,13 +51,20 @@ class Source:
         """Return the files that native code can read now, if there are any."""
         return None
 
+    def update_bypassed(self, devices: Devices) -> bool:
+        """Set `bypassed` from the devices that are avoided now; return whether it has changed."""
+        before = self.bypassed
+        self.bypassed = next(filter(None, map(devices.bypassed, self._sites)), None)
+        return self.bypassed != before
+
     async def _locate_object(
         self, devices: Devices, found: Found, offset: int, bitmap: bytes | None
     ) -> Location | None:
         piece_bytes, holders = found.stripes()
         devices.latency.add_holders(site for one in holders for site in one.sites)
+        self._sites = [one.sites for one in holders]
+        self.update_bypassed(devices)
         files = await gather(devices.find_payload, holders)
-        self.bypassed = next(filter(None, (devices.bypassed(one.sites) for one in holders)), None)
         self.lacks_fragments = any(files) and not all(files)
         if not any(files):
             return None
@@ -87,8 +95,9 @@ class OpenSource(Source):
         """Return the nearest copy."""
         sites = [copy.site for copy in self._listed]
         devices.latency.add_holders(sites)
+        self._sites = [sites]
+        self.update_bypassed(devices)
         file, layout = await devices.find_copy(self._listed), self._copies.layout
-        self.bypassed = devices.bypassed(sites)
         if file is None:
             return None
         return Location([file], layout.size_bytes, layout.size_bytes, layout.data_offset, None)

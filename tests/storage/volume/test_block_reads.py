@@ -8,6 +8,7 @@ from types import SimpleNamespace
 import pytest
 import trio
 
+from atoll.concurrency import gather
 from atoll.world import real_world
 from native.volume import BLOCK_BYTES, PAGE_WORDS, PageMap
 from storage.model import fragments
@@ -156,6 +157,21 @@ async def test_a_file_that_has_moved_is_found_again(tmp_path, monkeypatch):
 
 
 @pytest.mark.slow
+async def test_concurrent_reads_wait_for_one_relocation(tmp_path, monkeypatch):
+    async with striped(tmp_path, monkeypatch) as rig, await connect(rig, tmp_path) as client:
+        await read_all(client)
+        register = await rig.owner.register()
+        reader, page_map = rig.owner.volumes.readers.of(register.family), PageMap(register.root)
+        await reader.fill(page_map, 0, 8)
+        for number, source in reader._sources.items():
+            reader.files.set(number, None)
+            source.located_at -= reading.RETRY_S
+        blocks = await gather(lambda address: reader.read(page_map, address, 1), range(8))
+        assert b"".join(blocks) == DATA[: 8 * BLOCK_BYTES]
+        assert rig.calls["store"] == 0
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", ["damaged", "older", "hung", "dead", "garbage"])
 async def test_the_store_answers_if_a_device_does_not(tmp_path, monkeypatch, fault):
     async def misbehave(stream, _device):
@@ -228,3 +244,29 @@ async def test_a_bypassed_fragment_is_read_again_without_being_located(tmp_path,
             rig.calls.clear()
             await read_all(client)
             assert bool(rig.calls["store"]) == bool(slow)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("slow", [{0}, {1}, {0, 1}], ids=["local", "remote", "all"])
+async def test_segments_return_to_a_device_within_a_second(tmp_path, monkeypatch, slow):
+    async def rest(interval_s):
+        await trio.sleep(0.01)
+        if not stalled and readers.detours:
+            rests_s.append(interval_s)
+
+    stalled, rests_s = set(slow), []
+    monkeypatch.setattr(reading, "rest", rest)
+    async with striped(tmp_path, monkeypatch) as rig, await connect(rig, tmp_path) as client:
+        readers = rig.owner.volumes.readers
+        readers.devices.latency.is_slow = stalled.__contains__
+        readers.evict(0)
+        await read_all(client)
+        assert readers.detours
+        stalled.clear()
+        with trio.fail_after(30):
+            while readers.detours:
+                await trio.sleep(0.01)
+        assert sum(rests_s) <= 0.5
+        rig.calls.clear()
+        await read_all(client)
+        assert rig.calls["store"] == 0
