@@ -2,6 +2,7 @@
 #pragma once
 #include <fcntl.h>
 #include <pthread.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -47,6 +48,7 @@ static void *serve_device(void *argument)
 static struct device *open_device(int is_served)
 {
     struct device *d = calloc(1, sizeof *d);
+    signal(SIGPIPE, SIG_IGN); /* for connection_send_file */
     mkdir("payload", 0700);
     d->file = open(FILE_NAME, O_RDWR | O_CREAT, 0600);
     need(d->file >= 0 && !socketpair(AF_UNIX, SOCK_STREAM, 0, d->sockets), "no descriptors");

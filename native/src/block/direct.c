@@ -3,7 +3,6 @@
 #include <fcntl.h>
 #include <linux/aio_abi.h>
 #include <stdlib.h>
-#include <string.h>
 #include <sys/mman.h>
 #include <sys/syscall.h>
 #include <unistd.h>
@@ -128,13 +127,11 @@ int direct_is_ready(struct direct_reader *reader)
     return read->state != PENDING;
 }
 
-int direct_take(struct direct_reader *reader, uint8_t *data)
+const uint8_t *direct_take(struct direct_reader *reader)
 {
     const struct direct_read *read = &reader->reads[reader->taken++ % READS];
     while (read->state == PENDING)
         collect(reader, 1);
-    if (read->state == COMPLETE)
-        memcpy(data, (const void *)(uintptr_t)read->request.aio_buf, read->request.aio_nbytes);
     reader->freed = read->stop;
-    return read->state == COMPLETE;
+    return read->state == COMPLETE ? (const uint8_t *)(uintptr_t)read->request.aio_buf : NULL;
 }

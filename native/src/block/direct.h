@@ -25,7 +25,7 @@ void direct_submit(struct direct_reader *reader);
 /* Whether the oldest read has ended. */
 int direct_is_ready(struct direct_reader *reader);
 
-/* Waits for the oldest read, and removes it. Returns whether `data` has all its bytes. */
-int direct_take(struct direct_reader *reader, uint8_t *data);
+/* Waits for the oldest read, and removes it. Returns its data, valid until direct_add; or NULL. */
+const uint8_t *direct_take(struct direct_reader *reader);
 
 #endif

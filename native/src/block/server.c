@@ -8,6 +8,7 @@
 #include <limits.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "block/direct.h"
@@ -16,6 +17,7 @@
 enum {
     IN_BYTES = 32 * 1024,
     SEND_BYTES = 128 * 1024, /* of responses are sent without waiting for more */
+    LONG_BYTES = 64 * 1024,  /* a response of so many is sent from where its data is */
     IN_FLIGHT_MAX = 128,     /* more would wait for room in the disk's queue, and delay the responses */
     DESCRIPTORS = 61,
     STREAM_BYTES = 1 << 20,  /* after so many in sequence, the kernel's read-ahead is cheaper */
@@ -90,15 +92,34 @@ static int await(struct server *server, int is_write)
     return connection_wait(server->connection, is_write, now_us() + server->idle_us) ? 0 : -1;
 }
 
-static int send_responses(struct server *server)
+static int send_data(struct server *server, const uint8_t *data, size_t length)
 {
-    for (size_t at = 0; at < server->out_length;) {
-        int64_t sent = connection_send(server->connection, server->out + at, server->out_length - at);
+    for (size_t at = 0; at < length;) {
+        int64_t sent = connection_send(server->connection, data + at, length - at);
         if (sent < 0 || (!sent && await(server, 1)))
             return -1;
         at += (size_t)sent;
     }
+    return 0;
+}
+
+static int send_responses(struct server *server)
+{
+    size_t length = server->out_length;
     server->out_length = 0;
+    return send_data(server, server->out, length);
+}
+
+/* The header is sent already, so a disk error ends the channel. The client verifies what it gets. */
+static int send_file(struct server *server, const struct block_request *request)
+{
+    for (size_t at = 0; at < request->length;) {
+        int64_t sent = connection_send_file(server->connection, open_file(server), request->offset + at,
+                                            request->length - at);
+        if (sent < 0 || (!sent && await(server, 1)))
+            return -1;
+        at += (size_t)sent;
+    }
     return 0;
 }
 
@@ -152,39 +173,65 @@ static int start_reads(struct server *server)
     return size < 0 ? -1 : 0;
 }
 
-/* Returns 1 on success, 0 on failure, and -1 if that would keep finished responses waiting. */
-static int read_oldest(struct server *server, const struct block_request *request, uint8_t *data)
+static void put_header(struct server *server, uint32_t length)
 {
-    if (server->is_direct[server->oldest % IN_FLIGHT_MAX]) {
-        if (server->out_length && !direct_is_ready(server->direct))
-            return -1;
-        if (direct_take(server->direct, data))
-            return 1;
-    } else if (server->out_length) {
-        return block_read_nowait(open_file(server), data, request->length, request->offset) ? 1 : -1;
-    }
-    return pread(open_file(server), data, request->length, (off_t)request->offset) == (ssize_t)request->length;
+    memcpy(server->out + server->out_length, &(uint32_t){htole32(length)}, sizeof length);
+    server->out_length += sizeof length;
 }
 
-/* Answers the oldest request, and those after it whose data has arrived by then. */
-static void finish_reads(struct server *server)
+/* An open segment's file may be recycled for another volume while a socket still holds its pages. */
+static int can_send_file(struct server *server, const struct block_request *request)
 {
-    while (server->answered < server->started && server->out_length < SEND_BYTES) {
+    struct stat status;
+    return request->length >= LONG_BYTES && !connection_tls_version(server->connection) &&
+           !is_open_segment(server) && !fstat(open_file(server), &status) &&
+           request->offset + request->length <= (uint64_t)status.st_size;
+}
+
+/* Returns 1 if it is answered, 0 if that would keep finished responses waiting, and -1 on failure. */
+static int answer_oldest(struct server *server, const struct block_request *request)
+{
+    int is_direct = server->is_direct[server->oldest % IN_FLIGHT_MAX];
+    if (is_direct && server->out_length && !direct_is_ready(server->direct))
+        return 0;
+    const uint8_t *data = is_direct ? direct_take(server->direct) : NULL;
+    uint32_t length = request->length;
+    if (is_direct ? data && length >= LONG_BYTES : can_send_file(server, request)) {
+        put_header(server, length);
+        if (send_responses(server))
+            return -1;
+        return (data ? send_data(server, data, length) : send_file(server, request)) ? -1 : 1;
+    }
+    uint8_t *into = server->out + server->out_length + sizeof length;
+    if (data) {
+        memcpy(into, data, length);
+    } else if (server->out_length && !is_direct) {
+        if (!block_read_nowait(open_file(server), into, length, request->offset))
+            return 0;
+    } else if (pread(open_file(server), into, length, (off_t)request->offset) != (ssize_t)length) {
+        length = 0;
+    }
+    put_header(server, length);
+    server->out_length += length;
+    return 1;
+}
+
+/* Answers the oldest request, and those after it whose data has arrived by then. Returns 0 or -1. */
+static int finish_reads(struct server *server)
+{
+    for (size_t total = 0; server->answered < server->started && total < SEND_BYTES;) {
         struct block_request request;
-        int size = decode(server, server->answered, &request);
-        uint8_t *data = server->out + server->out_length + sizeof request.length;
-        int result = read_oldest(server, &request, data);
-        if (result < 0)
-            return;
-        uint32_t length = result ? request.length : 0;
-        memcpy(data - sizeof length, &(uint32_t){htole32(length)}, sizeof length);
-        server->out_length += sizeof length + length;
+        int size = decode(server, server->answered, &request), result = answer_oldest(server, &request);
+        if (result <= 0)
+            return result;
+        total += sizeof request.length + request.length;
         if (is_open_segment(server)) /* its file may be renamed, and recycled for another volume */
             block_close(server->descriptors, DESCRIPTORS, block_path_key(server->name));
         server->answered += (size_t)size;
         server->in_flight--;
         server->oldest++;
     }
+    return 0;
 }
 
 void block_serve(struct connection *connection, const char *folder, int idle_s)
@@ -195,10 +242,8 @@ void block_serve(struct connection *connection, const char *folder, int idle_s)
     server->connection = connection;
     server->idle_us = (int64_t)idle_s * SECOND_US;
     server->name = stpcpy(stpcpy(server->path, folder), "/");
-    while (!send_responses(server) && !receive_requests(server) && !start_reads(server)) {
-        finish_reads(server);
+    while (!send_responses(server) && !receive_requests(server) && !start_reads(server) && !finish_reads(server))
         close_old_files(server);
-    }
     block_close_all(server->descriptors, DESCRIPTORS);
     if (server->direct)
         direct_free(server->direct);

@@ -9,6 +9,7 @@
 #include <poll.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/sendfile.h>
 #include <sys/socket.h>
 
 #include "system/clock.h"
@@ -233,6 +234,13 @@ int64_t connection_send(struct connection *connection, const void *data, size_t 
     }
     release_buffers(connection);
     return (int64_t)sent;
+}
+
+int64_t connection_send_file(struct connection *connection, int file, uint64_t offset, size_t length)
+{
+    if (connection->has_failed || connection->tls)
+        return -1;
+    return transferred(connection, sendfile(connection->socket, file, &(off_t){(off_t)offset}, length));
 }
 
 int connection_tls_version(const struct connection *connection)

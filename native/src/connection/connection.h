@@ -58,6 +58,12 @@ int64_t connection_send(struct connection *connection, const void *data, size_t 
 int64_t connection_receive(struct connection *connection, void *data, size_t capacity);
 int64_t connection_peek(struct connection *connection, void *data, size_t capacity);
 
+/*
+ * Like connection_send, but passes pages of a file without copying them, and may wait for its disk.
+ * The connection must be plain and non-blocking, and the process must ignore SIGPIPE, as Python does.
+ */
+int64_t connection_send_file(struct connection *connection, int file, uint64_t offset, size_t length);
+
 /* Returns the version's number, such as 0x0304 for TLS 1.3; 0 without TLS. */
 int connection_tls_version(const struct connection *connection);
 
