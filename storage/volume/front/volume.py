@@ -27,6 +27,7 @@ from storage.volume.front.throttle import Throttle
 from storage.volume.front.watermark import Watermark
 from storage.volume.segments.cleaning import Cleaner
 from storage.volume.segments.layout import PIECE_BLOCKS
+from storage.volume.segments.lookahead import Lookahead
 from storage.volume.segments.ordering import Scattering
 from storage.volume.segments.paging import prepare_change, prepare_store
 from storage.volume.segments.reading import Readers
@@ -104,6 +105,7 @@ class Volume:
         lease.on_end = self.log.fail
         self.tickets: dict[str, str] = {}
         self.scattering = Scattering()
+        self._lookahead = Lookahead(self._reader, nursery)
         self.used_at = self.sealed_at = trio.current_time()
         self._throttle = Throttle()
         self._states = [_State(position, one) for position, one in sorted(found.frozen.items())]
@@ -179,7 +181,9 @@ class Volume:
 
     def _finish(self, front: Front) -> Outcome:
         outcome, blocks = front.finish()
-        self.scattering.note_read(self.log.map, *front.take_largest_miss())
+        miss = front.take_largest_miss()
+        self.scattering.note_read(self.log.map, *miss)
+        self._lookahead.record_miss(self.log.map, *miss)
         self.log.extend(blocks, front.take_syncs(), has_failed=outcome == Outcome.FAILED)
         if blocks:
             self._charge(blocks * BLOCK_BYTES)

@@ -15,6 +15,7 @@ from functools import partial
 from typing import Final
 from weakref import WeakValueDictionary
 
+import numpy as np
 import trio
 from typing_extensions import Buffer
 
@@ -23,6 +24,7 @@ from atoll.ticking import rest
 from native.blocks import LocationTable
 from native.volume import BLOCK_BYTES, PAGE_WORDS, SEGMENT_SHIFT, PageMap, Place, count_intact
 from native.volume_cipher import VolumeCipher
+from native.volume_log import BLOCKS_MAX
 from native.volume_map import Skip
 from storage.volume.catalog.catalog import Catalog
 from storage.volume.catalog.register import Listing
@@ -34,7 +36,7 @@ from storage.volume.segments.block_client import RETRY_S, Devices
 from storage.volume.segments.copies import Copies
 from storage.volume.segments.layout import PIECE_BLOCKS, ClosedHead, FileName, object_name
 from storage.volume.segments.sources import ClosedSource, ImageSource, OpenSource, ReadSlots, Source
-from storage.volume.waiting import Signal, gather
+from storage.volume.waiting import AT_ONCE, Signal, gather
 
 BUDGET_BYTES_PER_SOURCE: Final = 2**16
 """Locations get a sixteenth of the memory budget. Each takes a few KiB, and no descriptor."""
@@ -173,6 +175,16 @@ class Reader:
             block, place = address + lost[0], places[lost[0]]
             if page_map.read(block, 1)[0] == place:  # else it was overwritten, and cleaned away
                 raise DamagedError(f"block {block} is damaged: {_name(place)}")
+
+    async def prepare(self, page_map: PageMap, address: int) -> None:
+        """If memory allows, load the leaves of `AROUND_BLOCKS` and locate their first segments."""
+        if address + AROUND_BLOCKS > BLOCKS_MAX or not self._has_spare_memory(page_map):
+            return
+        await self.fill(page_map, address, AROUND_BLOCKS)
+        places = np.frombuffer(page_map.read(address, AROUND_BLOCKS), np.uint64)
+        numbers = dict.fromkeys((places >> np.uint64(SEGMENT_SHIFT)).tolist())
+        unknown = [one for one in numbers if one and one not in self._sources]
+        await gather(self._source, unknown[:AT_ONCE])
 
     def _has_spare_memory(self, page_map: PageMap) -> bool:
         return page_map.size_bytes // BLOCK_BYTES <= self._copies.budget.pages_max // 2
