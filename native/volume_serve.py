@@ -31,6 +31,7 @@ INLINE_SYNC_ENTRIES: Final = lib.VOLUME_SYNC_ENTRIES
 
 _BYTES: Final = ffi.typeof("uint8_t[]")
 _WORDS: Final = ffi.typeof("uint64_t[]")
+_NO_LINES: Final = (ffi.NULL,), (ffi.NULL,)
 
 
 class Outcome(IntEnum):
@@ -82,6 +83,7 @@ class Tail:
     line: LineState | None = None
     start: int = 0
     watermark: Buffer | None = None
+    second_line: LineState | None = None
 
 
 class Syncs(NamedTuple):
@@ -227,10 +229,9 @@ class Front:
             if tail.watermark is not None:
                 front.watermark = watermark = ffi.from_buffer(_WORDS, tail.watermark, True)
                 invariant(len(watermark) == 2, "a watermark has two positions")
-        line = tail.line if tail else None
-        mirror = _connection(line.socket) if line else ffi.NULL
-        front.line = (mirror, 0, line.sent, line.synced, 0, line.patience_us) if line else (mirror,)
-        self._tail, self._borrowed = tail, (page_map, files, mirror)
+        lines = (_line_fields(tail.line), _line_fields(tail.second_line)) if tail else _NO_LINES
+        front.line, front.second_line = lines
+        self._tail, self._borrowed = tail, (page_map, files, lines)
 
     def run(self, budget_us: int) -> None:
         """The second step of `serve`, which any thread may do."""
@@ -245,10 +246,10 @@ class Front:
         """The last step of `serve`, which has its result."""
         front, tail = self._front, self._tail
         self._tail, self._borrowed = None, ()
-        if tail and (line := tail.line):
-            now = front.line
-            line.sent, line.synced, line.check = now.sent, now.synced, now.check
-            line.is_broken = bool(now.is_broken)
+        if tail and tail.line:
+            _update_line(tail.line, front.line)
+        if tail and tail.second_line:
+            _update_line(tail.second_line, front.second_line)
         return Outcome(front.outcome), front.index - tail.index if tail else 0
 
     def put_received(self, data: bytearray) -> None:
@@ -281,6 +282,17 @@ class Front:
         answers = bytes(ffi.buffer(self._buffers[1], self._front.out_length))
         self._front.out_length = 0
         return answers
+
+
+def _line_fields(line: LineState | None) -> tuple[Any, ...]:
+    if line is None:
+        return (ffi.NULL,)
+    return _connection(line.socket), 0, line.sent, line.synced, 0, line.patience_us
+
+
+def _update_line(line: LineState, fields: Any) -> None:
+    line.sent, line.synced, line.check = fields.sent, fields.synced, fields.check
+    line.is_broken = bool(fields.is_broken)
 
 
 def _connection(socket: int | NativeStream) -> Any:

@@ -1,4 +1,4 @@
-/* Makes the end of a log durable on the home copy and on one mirror. */
+/* Makes the end of a log durable on the home copy and one mirror, or on two mirrors. */
 #define _GNU_SOURCE
 #include <string.h>
 #include <unistd.h>
@@ -13,12 +13,11 @@ static int read_all(int file, uint8_t *data, size_t length, uint64_t offset)
 }
 
 /* Puts what the mirror lacks into `out`, verified, as an append. Returns its length; 0 if it cannot. */
-static size_t put_append(int level, struct volume_front *front)
+static size_t put_append(int level, struct volume_front *front, struct volume_line *line)
 {
     struct volume_entry entries[VOLUME_SYNC_ENTRIES];
     uint64_t places[VOLUME_SYNC_ENTRIES];
-    struct volume_append head = {.index = front->line.sent,
-                                 .count = (uint16_t)(front->index - front->line.sent)};
+    struct volume_append head = {.index = line->sent, .count = (uint16_t)(front->index - line->sent)};
     uint8_t *table = front->out + sizeof head;
     if (!head.count || head.count > VOLUME_SYNC_ENTRIES ||
         !read_all(front->log, table, head.count * VOLUME_ENTRY_BYTES,
@@ -39,17 +38,16 @@ static size_t put_append(int level, struct volume_front *front)
         return 0;
     size_t length = (size_t)(data - front->out) + head.blocks * VOLUME_BLOCK_BYTES, skip = sizeof head.check;
     memcpy(front->out, &head, sizeof head);
-    front->line.check = (uint32_t)crc_update(level, CRC_32C, 0, front->out + skip, length - skip);
-    memcpy(front->out, &front->line.check, skip);
+    line->check = (uint32_t)crc_update(level, CRC_32C, 0, front->out + skip, length - skip);
+    memcpy(front->out, &line->check, skip);
     return length;
 }
 
 /* Sends the mirror the entries that it lacks. Returns 0 if that is not possible. */
-static int send_append(int level, struct volume_front *front)
+static int send_append(int level, struct volume_front *front, struct volume_line *line)
 {
-    struct volume_line *line = &front->line;
     int64_t stop_us = now_us() + line->patience_us;
-    size_t length = put_append(level, front);
+    size_t length = put_append(level, front, line);
     for (size_t at = 0; at < length;) {
         int64_t done = connection_send(line->connection, front->out + at, length - at);
         if (done > 0) {
@@ -80,11 +78,14 @@ static int receive_acknowledgement(struct volume_line *line)
 int volume_flush(int level, struct volume_front *front)
 {
     if (front->lag) {
-        int has_mirror = front->line.connection != NULL;
-        if (has_mirror && !send_append(level, front))
+        int has_mirror = front->line.connection != NULL, has_second = front->second_line.connection != NULL;
+        if ((has_mirror && !send_append(level, front, &front->line)) ||
+            (has_second && !send_append(level, front, &front->second_line)))
             return 0;
         int64_t begin_us = now_us();
-        if (fdatasync(front->log))
+        if (has_second && !receive_acknowledgement(&front->second_line))
+            return 0;
+        if (!has_second && fdatasync(front->log))
             return -1;
         int64_t took_us = now_us() - begin_us;
         if (took_us > front->sync_us_max)

@@ -29,8 +29,8 @@ enum volume_outcome {
 };
 
 /*
- * A connection to the one mirror that a flush needs beside the home copy. It carries appends: this
- * head, entries, and their blocks. The mirror syncs each, and answers with the head's `check`.
+ * A connection to a mirror that a flush needs. It carries appends: this head, entries, and their
+ * blocks. The mirror syncs each, and answers with the head's `check`.
  */
 struct volume_append {
     uint32_t check;         /* CRC-32C of the rest of the append */
@@ -80,6 +80,7 @@ struct volume_front {
     size_t flush_count;
     int may_sync;                /* whether a flush may be done here, by syncing `log` and `line` */
     struct volume_line line;
+    struct volume_line second_line; /* if connected, it is synced instead of `log`, which has no vote */
     uint32_t synced, sync_count; /* `index` at the last of these syncs, and how many there were */
     int64_t sync_us_max;
     int outcome;  /* of the last volume_serve, for callers that store it */

@@ -186,7 +186,7 @@ class Log:
         if descriptor is None:
             return None
         at = Place(segment.number, segment.block)
-        may_sync, line = segment.lend() if self.synced() >= segment.start else (False, None)
+        lines = segment.lend() if self.synced() >= segment.start else None
         return Tail(
             descriptor,
             layout.data_offset,
@@ -195,10 +195,11 @@ class Log:
             segment.count,
             segment.capacity,
             self._lag(),
-            may_sync,
-            line,
+            lines is not None,
+            lines[0] if lines else None,
             segment.start,
             self._watermark.positions,
+            lines[1] if lines and len(lines) > 1 else None,
         )
 
     def extend(self, blocks: int, syncs: Syncs, *, has_failed: bool) -> None:

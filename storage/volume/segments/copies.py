@@ -77,7 +77,7 @@ class Copies:
             self._devices[number] = files
         hanging, count = self.cluster.hanging(), len(folders.keys() - {NO_DEVICE})
         for number, files in self._devices.items():
-            files.work.has_hung, files.work.is_alone = number in hanging, count == 1
+            files.work.has_hung, files.work.is_alone = number in hanging, count <= 1
         return self._devices
 
     def nearest(self, copies: Iterable[Copy]) -> list[Copy]:

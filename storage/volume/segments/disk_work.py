@@ -96,9 +96,13 @@ class DiskWork:
 
     def note_syncs(self, file: object, count: int, slowest_s: float) -> None:
         """Take note that a file was synced."""
+        self.syncs += count
+        self.record_latency(file, count, slowest_s)
+
+    def record_latency(self, file: object, count: int, slowest_s: float) -> None:
+        """Record how long it took to make a file's data durable."""
         is_quick = file is self._syncer and slowest_s < QUICK_SYNC_S
         self._syncer, self._quick_syncs = file, self._quick_syncs + count if is_quick else 0
-        self.syncs += count
 
     def may_block(self, file: object) -> bool:
         """Tell whether the event loop may sync a file itself, which saves two changes of thread.

@@ -142,6 +142,10 @@ class Writable:
         self._synced = index
         self._work.note_syncs(self, count, slowest_s)
 
+    def record_mirror_sync(self, duration_s: float) -> None:
+        """Let the mirrors' syncs decide `may_block`, for a home copy that is never synced."""
+        self._work.record_latency(self, 1, duration_s)
+
     async def sync(self, *, is_urgent: bool = False, new_blocks: range = range(0)) -> None:
         """Make all writes durable; if urgent, maybe in the event loop. On cancel: it is done."""
         self.check()

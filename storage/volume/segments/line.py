@@ -2,6 +2,7 @@
 
 A call between two event loops takes longer than a fast disk's sync. On a line, native code sends
 the append, syncs the home copy meanwhile, and answers the client (`native/src/volume/flush.c`).
+If the home copy has no vote, it uses two lines instead.
 Appends that need no sync are not acknowledged, so large writes wait for no round trip.
 
 An append is a `struct volume_append`, its entries, and their blocks. `END` follows the last one.

@@ -112,7 +112,7 @@ class OpenSegment:
         self._width = copies.cluster.copies
         self._quorum = self._width // 2 + 1
         self._followers: list[_Follower] = []
-        self._lent: _Follower | None = None
+        self._lent: dict[_Follower, LineState] = {}
         self._sites: list[Site] = []
         self._listed: tuple[Copy, ...] = ()
         self._wanted = self._woken_at = 0
@@ -135,6 +135,10 @@ class OpenSegment:
         """Whether it has ended, and all of it lasts."""
         return self.is_ended and self.synced == self.count
 
+    @property
+    def _home_votes(self) -> bool:
+        return self._home.site.device != NO_DEVICE
+
     async def opened(self) -> None:
         """Wait until it takes writes.
 
@@ -153,37 +157,42 @@ class OpenSegment:
             self._woken_at = self.count
             self._work.notify()
 
-    def lend(self) -> tuple[bool, LineState | None]:
-        """Tell whether native code may answer flushes, and which mirror it has to ask for that.
+    def lend(self) -> list[LineState] | None:
+        """Return the lines over which native code can answer flushes; None if it may not.
 
-        It syncs the home copy in the event loop. `take_back` has to follow before anybody waits.
+        It syncs the home copy in the event loop, or uses two lines if the home copy has no vote.
+        `take_back` has to follow before anybody waits.
         """
-        self._lent = None
-        if self._quorum > 2 or self._home.site.device == NO_DEVICE or not self.home.may_block:
-            return False, None
-        now_s = trio.current_time()
+        self._lent = {}
+        if self._quorum not in ((1, 2) if self._home_votes else (2,)) or not self.home.may_block:
+            return None
+        needed, now_s = self._quorum - self._home_votes, trio.current_time()
+        usable: list[tuple[_Follower, LineState]] = []
         for one in sorted(self._followers, key=lambda one: -one.sent):
             line = None if self._stragglers.is_straggler(one.copy.site.device, now_s) else one.line
             is_free = not one.is_busy and one.synced == one.sent and one.rests_until <= now_s
             if line and is_free and one.is_listed and not (line.is_pending or line.state.is_broken):
                 line.state.sent = line.state.synced = one.sent
-                self._lent = one
-                return True, line.state
-        return self._quorum == 1, None
+                usable.append((one, line.state))
+        if len(usable) < needed:
+            return None
+        self._lent = dict(usable[:needed])
+        return list(self._lent.values())
 
     def take_back(self, syncs: Syncs) -> None:
         """Take note of what native code has synced."""
-        mirror, self._lent = self._lent, None
-        if mirror and (line := mirror.line):
-            if line.state.synced > mirror.sent:
-                mirror.synced = line.state.synced
-            mirror.sent = line.state.sent
+        lent, self._lent = self._lent, {}
+        for mirror, line in lent.items():
+            if line.synced > mirror.sent:
+                mirror.synced = line.synced
+            mirror.sent = line.sent
         if syncs.times:
-            self.home.note_syncs(*syncs)
-            self._followers[0].synced = syncs.entries
+            if self._home_votes:
+                self.home.note_syncs(*syncs)
+                self._followers[0].synced = syncs.entries
             self._count_synced()
             self._wanted = max(self._wanted, syncs.entries)
-            if mirror:
+            if lent:
                 self._work.notify()  # the other mirror follows
 
     def sync_soon(self) -> int:
@@ -384,6 +393,8 @@ class OpenSegment:
         if syncs:
             mirror.synced, is_overtaken = mirror.sent, self.synced >= mirror.sent
             mirror.syncs += 1
+            if not (self._home_votes or is_overtaken):
+                self.home.record_mirror_sync(mirror.sync_s)
             self._count_synced()
             if is_overtaken and not self.is_ended and self.count - mirror.sent < PIECE_BLOCKS:
                 await trio.sleep(TRAIL_S)

@@ -60,7 +60,7 @@ class Tap:
 
 
 @asynccontextmanager
-async def three_copies(folder, fault, seen):
+async def three_copies(folder, fault, seen, home_votes=True):
     async def accept(listener, process):
         server = process.volumes.copies.channels
         serve_line = server.services["line"]
@@ -71,13 +71,15 @@ async def three_copies(folder, fault, seen):
         finally:
             await listener.aclose()
 
-    async with nodes(3, layout=LAYOUT) as three:
+    async with nodes(3 if home_votes else 4, layout=LAYOUT) as three:
         for number, node in enumerate(three):
             (root := folder / str(number)).mkdir()
+            (root / "volumes").mkdir()
             node.machine.real = WORLD, root
             await node.restart()
             listener = await WORLD.network.listen(f"{root}/lines")
             node.process.nursery.start_soon(accept, listener, node.process)
+        node.machine.is_leaving = not home_votes
         await node.volumes.resize(A, 2**21)
         listener = await WORLD.network.listen(f"{folder}/nbd")
         node.process.nursery.start_soon(serve, listener, node.process.exports)
@@ -89,8 +91,8 @@ async def three_copies(folder, fault, seen):
 
 @pytest.mark.sample(blocks=[300])
 @pytest.mark.parametrize("fault", ["none", "flip", "cut", "wrong", "silence"])
-@pytest.mark.parametrize("blocks", [1, 300])
-async def test_a_flush_waits_for_a_second_copy(tmp_path, monkeypatch, fault, blocks):
+@pytest.mark.parametrize(("blocks", "home_votes"), [(1, True), (1, False), (300, True)])
+async def test_a_flush_waits_for_a_second_copy(tmp_path, monkeypatch, fault, blocks, home_votes):
     """All nodes share this event loop, so each answer on a line comes after native code gave up."""
     monkeypatch.setattr(disk_work, "QUICK_SYNC_S", 60)
     monkeypatch.setattr(replication, "LATE_REST_S", 0)
@@ -98,8 +100,7 @@ async def test_a_flush_waits_for_a_second_copy(tmp_path, monkeypatch, fault, blo
     seen, number = Counter(), 0
 
     def take_back(segment, syncs, real=replication.OpenSegment.take_back):
-        if segment._lent:
-            seen["native", segment._lent.line.state.check] += 1
+        seen.update(("native", state.check) for state in segment._lent.values())
         real(segment, syncs)
 
     monkeypatch.setattr(replication.OpenSegment, "take_back", take_back)
@@ -110,7 +111,7 @@ async def test_a_flush_waits_for_a_second_copy(tmp_path, monkeypatch, fault, blo
             return file.read(BLOCK_BYTES) == block(number)
 
     async with (
-        three_copies(tmp_path, fault, seen) as uri,
+        three_copies(tmp_path, fault, seen, home_votes) as uri,
         open_export(WORLD.network, uri) as client,
     ):
         while seen["appends"] < 4:
@@ -171,16 +172,21 @@ async def test_a_line_needs_a_copy_that_can_be_synced(tmp_path, reason):
 
 
 @pytest.mark.parametrize("answer", ["right", "wrong", "half", "none"])
-def test_native_code_answers_a_flush_only_after_the_mirror_did(tmp_path, answer):
+@pytest.mark.parametrize("position", ["only", "first", "second"])
+def test_native_code_answers_a_flush_only_after_the_mirrors_did(tmp_path, answer, position):
     (guest, served), (near, far) = socket.socketpair(), socket.socketpair()
+    other_near, other_far = socket.socketpair()
 
-    def mirror():
+    def mirror(far, answer):
         check = far.recv(line.HEAD.size + ENTRY_BYTES + BLOCK_BYTES, socket.MSG_WAITALL)[:4]
         far.sendall({"right": check, "wrong": b"oops", "half": check[:2], "none": b""}[answer])
         far.close()
 
-    with guest, served, near, (tmp_path / "log").open("w+b") as log:
-        (thread := threading.Thread(target=mirror, daemon=True)).start()
+    with guest, served, near, other_near, other_far, (tmp_path / "log").open("w+b") as log:
+        mirrors = [(far, answer), (other_far, "right")][: 1 if position == "only" else 2]
+        threads = [threading.Thread(target=mirror, args=args, daemon=True) for args in mirrors]
+        for thread in threads:
+            thread.start()
         request = REQUEST.pack(REQUEST_MAGIC, Flag.FUA, Command.WRITE, 7, 0, BLOCK_BYTES)
         state, front = (
             LineState(near.fileno(), 0, 0, 60_000_000),
@@ -190,8 +196,13 @@ def test_native_code_answers_a_flush_only_after_the_mirror_did(tmp_path, answer)
         tail = Tail(
             log.fileno(), LAYOUT.data_offset, 1, Place(1, 0), 0, LAYOUT.blocks, 0, True, state
         )
+        other = LineState(other_near.fileno(), 0, 0, 60_000_000)
+        if position != "only":
+            first, second = (state, other) if position == "first" else (other, state)
+            tail = replace(tail, line=first, second_line=second)
         front.serve(PageMap(), BLOCK_BYTES, Files(), tail, 1000)
-        thread.join(60)
+        for thread in threads:
+            thread.join(60)
         served.close()
         expected = (simple_reply(7), (), 1) if answer == "right" else (b"", (7,), 0)
         assert (guest.recv(100), front.take_flushes(), state.synced) == expected
