@@ -445,7 +445,12 @@ def build_image(payload: Buffer, description: dict[str, str]) -> tuple[bytes, by
 def build_trailer(payload: Buffer, description: dict[str, str]) -> tuple[bytes, bytes]:
     """Return what follows a payload in its image, and the checksum."""
     view = memoryview(payload)
-    trailer = _trailer(_block_table(view), len(view), description)
+    return trailer_for(block_table(view), len(view), description)
+
+
+def trailer_for(table: bytes, size_bytes: int, description: dict[str, str]) -> tuple[bytes, bytes]:
+    """Like `build_trailer`, for a payload whose block table is known."""
+    trailer = _trailer(table, size_bytes, description)
     return trailer, trailer[-_CHECKSUM_SIZE_BYTES:]
 
 
@@ -460,7 +465,7 @@ def is_intact(image: Buffer, checksum: bytes) -> bool:
     if not has_trailer(view, checksum):
         return False
     size_bytes = payload_size(view)
-    return bytes(view[size_bytes:]).startswith(_block_table(view[:size_bytes]))
+    return bytes(view[size_bytes:]).startswith(block_table(view[:size_bytes]))
 
 
 def has_trailer(image: memoryview, checksum: bytes) -> bool:
@@ -477,7 +482,8 @@ def describe_image(image: Buffer) -> dict[str, Any]:
     return description
 
 
-def _block_table(payload: memoryview) -> bytes:
+def block_table(payload: memoryview) -> bytes:
+    """Return the checksums of a payload's blocks."""
     starts = range(0, len(payload), BLOCK_SIZE_BYTES)
     return b"".join([_block_digest(payload[at : at + BLOCK_SIZE_BYTES]) for at in starts])
 
