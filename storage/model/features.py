@@ -107,6 +107,10 @@ BACKUP_FENCING = ReleaseFeature(
     "backup-fencing", "0.5.0", Scope.CLUSTER, "fenced removals of volume backups"
 )
 """The node obeys `storage.volume.backup_fence`, and takes an empty list for a reservation."""
+ADOPTED_SEGMENTS = ReleaseFeature(
+    "adopted-segments", "0.5.0", Scope.CLUSTER, "large volume writes that reach each disk once"
+)
+"""The node serves `storage.volume.segments.adoption`, and reads version 2 of closed segments."""
 CHANGE_QUEUE = ReleaseFeature("change-queue", "0.5.0", Scope.CLUSTER, "queued ring changes")
 """The node reads version 2 of `storage.placement.rings_file`, and starts queued changes."""
 LARGE_POLICIES = ReleaseFeature(

@@ -12,6 +12,7 @@ from typing import Any, Final, NamedTuple, Protocol
 from typing_extensions import Buffer
 
 from native.connection import NativeStream
+from storage.proxy.objects.adoption import ExistingPayload
 from storage.replica.latencies import Latencies
 from storage.rpc.connection import Reply
 from storage.volume.model import Origin
@@ -82,6 +83,15 @@ class Objects(Protocol):
         Raises:
             NoRoomError: the devices are full.
         """
+
+    def adopters(self, name: str) -> Sequence[Site]:
+        """Return the devices that would have an object's replicas; none if `put` should store it.
+
+        This is a hint, and may be out of date.
+        """
+
+    async def adopt(self, name: str, payload: ExistingPayload, etag: str | None) -> bool:
+        """Like `put`, for bytes that a majority of the `adopters` has already."""
 
     async def delete(self, name: str, etag: str) -> bool:
         """Delete an object if it has this etag; tell whether."""
@@ -172,11 +182,16 @@ class Cluster(Protocol):
     async def locate(self, device: int, name: bytes) -> tuple[str, int] | None:
         """Return the file, below a local device's folder, and offset where a payload should be."""
 
-    def homes(self) -> Sequence[Site]:
+    def homes(self, preferred: Collection[Site] = ()) -> Sequence[Site]:
         """Return the sites of this node that take new segments, in the order to try them."""
 
-    def choose(self, held: Collection[Site], shunned: Collection[Site]) -> Site | None:
-        """Return a site for one more copy, which fails independently of those that hold one."""
+    def choose(
+        self, held: Collection[Site], shunned: Collection[Site], preferred: Collection[Site] = ()
+    ) -> Site | None:
+        """Return a site for one more copy, which fails independently of those that hold one.
+
+        Here and in `homes`, the preferred sites win only among those that are equally good.
+        """
 
     def is_sound(self, site: Site) -> bool:
         """Tell whether a device answers, and is not being drained."""

@@ -67,7 +67,11 @@ class Copies:
     __slots__ = ("_devices", "_digest", "_mode", "_name", "_uploads", "_voters", "_write_id")
 
     def __init__(
-        self, context: EngineContext, name: Name, write_id: bytes, mode: UploadMode
+        self,
+        context: EngineContext,
+        name: Name,
+        write_id: bytes,
+        mode: UploadMode = UploadMode.PLAIN,
     ) -> None:
         self._mode = mode
         self._voters = context.voters

@@ -18,6 +18,7 @@ from native.connection import NativeStream
 from storage.replica.latencies import Latencies
 from storage.rpc.connection import Reply
 from storage.simulation.volumes.objects import ModelLender, ModelObjects
+from storage.simulation.volumes.payloads import ModelPayloads
 from storage.volume import channels
 from storage.volume.cluster import NO_DEVICE, Lender, Memory, Method, Objects, Site
 from storage.volume.errors import ERRORS, EndedError, UnreachableError
@@ -74,6 +75,8 @@ class Fleet:
         self.delay_s: Callable[[], float] = lambda: 0.0
         self.is_lost: Callable[[], bool] = lambda: False
         self.machines = [Machine(self, one, segments * layout.size_bytes) for one in range(nodes)]
+        disks = {machine.site: machine.disk for machine in self.machines}
+        self.payloads = ModelPayloads(disks, world.random, nursery, self.counts)
         for machine in self.machines:
             nursery.start_soon(machine.run)
 
@@ -206,7 +209,9 @@ class Process:
         self.copies = min(COPIES, len(fleet.machines))
         self.registers: Objects = ModelObjects(fleet.registers, self._ask_store)
         disks = [one.disk for one in fleet.machines]
-        self.segments: Objects = ModelObjects(fleet.segments, self._ask_store, disks)
+        self.segments: Objects = ModelObjects(
+            fleet.segments, self._ask_store, disks, fleet.payloads
+        )
         self.lender: Lender = ModelLender(ModelObjects(fleet.images, self._ask_store))
         simulated = replace(fleet.world, disk=machine.disk.seen_by(self._use_disk))
         world, self._root = machine.real or (simulated, Path("/"))
@@ -272,7 +277,7 @@ class Process:
         """Return None: the model of the store has no files."""
         return None
 
-    def homes(self) -> list[Site]:
+    def homes(self, preferred: Collection[Site] = ()) -> list[Site]:
         """Return where home copies go."""
         return [Site(self.node, NO_DEVICE) if self._machine.is_leaving else self._machine.site]
 
@@ -286,13 +291,16 @@ class Process:
         machine = self._fleet.machines[int(site.node)]
         return site == machine.site and site.node in self.nodes() and not machine.is_leaving
 
-    def choose(self, held: Collection[Site], shunned: Collection[Site]) -> Site | None:
+    def choose(
+        self, held: Collection[Site], shunned: Collection[Site], preferred: Collection[Site] = ()
+    ) -> Site | None:
         """Return any device of another node."""
         taken, sites = (
             {one.node for one in (*held, *shunned)},
             (one.site for one in self._fleet.machines),
         )
         free = [one for one in sites if one.node not in taken and self.is_sound(one)]
+        free = [site for site in free if site in preferred] or free
         return free[self._fleet.world.random.randrange(len(free))] if free else None
 
     async def call(

@@ -13,8 +13,10 @@ from typing import Any
 from blake3 import blake3
 
 from atoll.world.memory_disk import MemoryDisk
-from storage.volume.cluster import Holders, Listed
-from storage.volume.errors import MissingError, NoRoomError
+from storage.proxy.objects.adoption import ExistingPayload
+from storage.simulation.volumes.payloads import ModelPayloads
+from storage.volume.cluster import Holders, Listed, Site
+from storage.volume.errors import MissingError, NoRoomError, UnreachableError
 from storage.volume.model import Origin
 
 Send = Callable[[Callable[[], Any]], Awaitable[Any]]
@@ -55,6 +57,7 @@ class ModelObjects:
     content: dict[str, bytes]
     send: Send
     disks: Sequence[MemoryDisk] = ()
+    payloads: ModelPayloads | None = None
 
     async def find(self, name: str) -> _Found | None:
         """Return an object."""
@@ -64,6 +67,17 @@ class ModelObjects:
     async def put(self, name: str, pieces: Sequence[bytes], etag: str | None) -> bool:
         """Store an object if the present one has this etag."""
         return bool(await self.send(lambda: self._swap(name, etag, b"".join(pieces))))
+
+    def adopters(self, name: str) -> Sequence[Site]:
+        """Return the devices that would have an object's replicas."""
+        return self.payloads.voters(name) if self.payloads else ()
+
+    async def adopt(self, name: str, payload: ExistingPayload, etag: str | None) -> bool:
+        """Store an object from existing files if the present one has this etag."""
+        if self.payloads is None:
+            raise UnreachableError("this container adopts no files")
+        commit = await self.payloads.publish(name, payload)
+        return bool(await self.send(lambda: self._swap(name, etag, commit())))
 
     async def delete(self, name: str, etag: str) -> bool:
         """Delete an object if it has this etag."""

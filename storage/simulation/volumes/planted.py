@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
@@ -18,15 +19,18 @@ from storage.simulation.patches import Patch, Real
 from storage.simulation.planted import Bug
 from storage.simulation.volumes.faults import Troubles
 from storage.simulation.volumes.groups import KEYS as GROUP_KEYS
+from storage.simulation.volumes.objects import ModelObjects
 from storage.volume.backup_fence import BackupFence
 from storage.volume.backups import CONTAINER
 from storage.volume.catalog.register import Register
+from storage.volume.errors import UnreachableError
 from storage.volume.front.failover import FailoverConnection
 from storage.volume.front.owner import Owner
 from storage.volume.front.volume import Volume
 from storage.volume.increments.index import BackupIndex
 from storage.volume.keys import DataKeys
 from storage.volume.maintenance import Upkeep
+from storage.volume.segments.adoption import Adoption
 from storage.volume.segments.cleaning import Cleaner
 from storage.volume.segments.difference import Difference
 from storage.volume.segments.files import SegmentFiles
@@ -136,6 +140,35 @@ async def _swap_blocks(real: Real, volume: Any, offset: int, data: memoryview, g
     await real(
         volume, offset, memoryview(b"".join((second, first, data[2 * BLOCK_BYTES :]))), guard
     )
+
+
+def _convert_unsynced(real: Real, *arguments: Any) -> None:
+    arguments[-1].sync = lambda: None
+    real(*arguments)
+
+
+def _link_first(real: Real, *arguments: Any) -> None:
+    path, file = arguments[-2:]
+    file.link(path)
+    file.link = lambda _: None
+    real(*arguments)
+
+
+def _keep_old_blocks(real: Real, adoption: Any, summary: Any, *more: Any) -> None:
+    real(adoption, summary._replace(blocks=adoption._layout.blocks), *more)
+
+
+async def _keep_recycling(real: Real, files: Any, name: str, convert: Any) -> None:
+    copy = await files.finished(name)
+    await real(files, name, convert)
+    if copy:
+        files._own[name] = copy
+
+
+async def _trust_any_outcome(real: Real, *arguments: Any) -> bool:
+    with suppress(UnreachableError):
+        await real(*arguments)
+    return True
 
 
 def _suffering(**troubles: float) -> Patch:
@@ -268,6 +301,32 @@ BUGS = {
     "stale-patch": Bug(
         "a backup leaves out a changed block because an earlier patch has it",
         (Patch(storage.volume.increments.chunks, "plan_patch", _ignore_patches), _suffering()),
+    ),
+    "unsynced-payload": Bug(
+        "the header and trailer of an adopted segment are not synced",
+        (Patch(Adoption, "_convert", _convert_unsynced), _suffering()),
+        seed=1,
+    ),
+    "early-link": Bug(
+        "a segment gets its name as a payload before it is whole",
+        (Patch(Adoption, "_convert", _link_first), _suffering(kill=0.02)),
+        seed=1,
+    ),
+    "old-blocks": Bug(
+        "an adopted segment keeps blocks from its file's previous use",
+        (Patch(Adoption, "_convert", _keep_old_blocks), _suffering()),
+        seed=1,
+    ),
+    "recycled-payload": Bug(
+        "the file of an adopted segment is reused for a new one",
+        (Patch(SegmentFiles, "hand_over", _keep_recycling), _suffering()),
+        seed=1,
+    ),
+    "unrecorded-payload": Bug(
+        "a segment's copies are removed although its adoption stored no record",
+        (Patch(ModelObjects, "adopt", _trust_any_outcome), _suffering(loss=0.1)),
+        seed=1,
+        nodes=3,
     ),
     "swapped-blocks": Bug(
         "the first two blocks of a write are stored in each other's place",

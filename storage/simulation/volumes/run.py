@@ -26,6 +26,7 @@ from storage.volume.catalog.register import Copy, Phase
 from storage.volume.errors import NoRoomError
 from storage.volume.maintenance import ABANDONED_S
 from storage.volume.model import Origin
+from storage.volume.segments.layout import Layout
 
 VOLUMES = 2
 GUESTS_OF_A_VOLUME = 2
@@ -33,6 +34,8 @@ SECTORS_OF_A_GUEST = 12 * SECTORS_OF_A_BLOCK
 NODES = (1, 3, 3, 4, 5)
 SHORT_BLOCKS = 6
 """With odd seeds, logs begin with segments of this capacity."""
+ADOPTED_SHARE_MIN = 0.1
+"""Guests overwrite so much that hardly any segment would be adopted otherwise."""
 DISK_SEGMENTS = (24, 400, 400)
 RUN_S_MAX = 3600.0
 SETTLING_S = 10.0
@@ -90,11 +93,16 @@ def simulate_volumes(seed: int, steps: int, nodes: int | None = None) -> Volumes
     return report
 
 
+def _layout(seed: int) -> Layout:
+    short_blocks = SHORT_BLOCKS if seed % 2 else LAYOUT.short_blocks
+    return replace(LAYOUT, short_blocks=short_blocks, adopted_share_min=ADOPTED_SHARE_MIN)
+
+
 async def _run(report: VolumesReport, steps: int, nodes: int, nursery: trio.Nursery) -> None:
     world = simulated_world(report.seed)
     segments = DISK_SEGMENTS[world.random.randrange(len(DISK_SEGMENTS))]
-    layout = replace(LAYOUT, short_blocks=SHORT_BLOCKS) if report.seed % 2 else LAYOUT
-    fleet = Fleet(world, nursery, nodes, segments, layout)
+    fleet = Fleet(world, nursery, nodes, segments, _layout(report.seed))
+    fleet.payloads.is_enabled = report.seed % 4 in (1, 2)  # with both layouts
     fleet.machines[-1].is_leaving = nodes > COPIES and world.random.random() < 0.5
     report.faults = fleet.counts
 
@@ -143,6 +151,7 @@ async def _run(report: VolumesReport, steps: int, nodes: int, nursery: trio.Nurs
     await archivist.verify()
     if group:
         await group.verify()
+    fleet.payloads.check()
     if not stage.faults.may_lose_data:
         await _check_room_returns(fleet)
 

@@ -108,13 +108,16 @@ class NodeCluster:
         """Return the file below a local device's folder that has a payload, and the offset."""
         return await locate_payload(self._node, device, name)
 
-    def homes(self) -> list[Site]:
+    def homes(self, preferred: Collection[Site] = ()) -> list[Site]:
         """Return the sites of this node that take new segments, stragglers last."""
         own = self._shuffled(one for one in self._devices() if one.node == self.node)
+        own.sort(key=lambda site: site not in preferred)
         last = [] if self.node == ALONE else [Site(self.node, NO_DEVICE)]
         return sorted([*filter(self.is_sound, own), *last], key=self._is_straggler)
 
-    def choose(self, held: Collection[Site], shunned: Collection[Site]) -> Site | None:
+    def choose(
+        self, held: Collection[Site], shunned: Collection[Site], preferred: Collection[Site] = ()
+    ) -> Site | None:
         """Return a site in the region, zone and node that hold the fewest copies."""
         devices = self._devices()
         share_max = -(-self.copies // len({one.node for one in devices}))
@@ -126,7 +129,8 @@ class NodeCluster:
             return len(region), len(zone), sum(one.node == site.node for one in held)
 
         free = self._shuffled(one for one in devices if one not in held and one not in shunned)
-        free.sort(key=self._is_straggler)  # among equals: failure domains matter more
+        # Only among equals: failure domains matter more.
+        free.sort(key=lambda site: (self._is_straggler(site), site not in preferred))
         apart = (one for one in sorted(free, key=crowding) if crowding(one)[2] < share_max)
         return next(filter(self.is_sound, apart), None)
 

@@ -7,6 +7,8 @@ from contextlib import contextmanager
 from functools import partial
 from typing import Final
 
+import trio
+
 from atoll.failures import Failure
 from storage.model.container import ContainerRecord
 from storage.model.errors import (
@@ -16,6 +18,7 @@ from storage.model.errors import (
     StoreError,
     StoreFullError,
 )
+from storage.model.features import ADOPTED_SEGMENTS
 from storage.model.fragments import file_name, map_of
 from storage.model.index import IndexFailedError
 from storage.model.listing import Query
@@ -25,6 +28,7 @@ from storage.model.reserved import SYSTEM_ACCOUNT
 from storage.model.timestamp import ClockDriftError
 from storage.node.node import Node
 from storage.proxy.engine import Attributes, Condition, Engine
+from storage.proxy.objects.adoption import ExistingPayload, adopt_object
 from storage.proxy.payloads.fanout import FAILURES
 from storage.proxy.payloads.hashing import Hashes
 from storage.proxy.system_containers import ensure_container
@@ -152,13 +156,15 @@ class StoreObjects:
         self._store = node.store
         self._name = name
         self._policy = policy
+        self._last_seen: ContainerRecord | None = None
 
     async def container(self) -> ContainerRecord:
         """Return the container; raises as the store."""
         found = await self._store.recent_container(SYSTEM_ACCOUNT, self._name)
-        return found or await ensure_container(
+        self._last_seen = found or await ensure_container(
             self._store, SYSTEM_ACCOUNT, self._name, self._policy
         )
+        return self._last_seen
 
     async def find(self, name: str) -> _Found | None:
         """Return an object."""
@@ -176,6 +182,32 @@ class StoreObjects:
                     size_bytes=sum(map(len, pieces)),
                     condition=_having(etag),
                 )
+            except PreconditionFailedError:
+                return False
+        return True
+
+    def adopters(self, name: str) -> Sequence[Site]:
+        """Return the voters of a replicated object, unless one is slow: `put` can leave it out."""
+        node, container = self.node, self._last_seen
+        policy = container.policy if container else self._policy
+        if (
+            not self._store.features.is_active(ADOPTED_SEGMENTS)
+            or (container and container.is_moving)
+            or policy not in node.placement.policies
+            or node.placement.erasure(policy)
+        ):
+            return ()
+        voters = node.placement.object(policy, self._store.hasher(SYSTEM_ACCOUNT, self._name, name))
+        now_s, sites = trio.current_time(), _sites(node, voters)
+        is_slow = any(node.latencies.syncs.is_straggler(number, now_s) for number in voters)
+        return () if is_slow or len(sites) < len(voters) else sites
+
+    async def adopt(self, name: str, payload: ExistingPayload, etag: str | None) -> bool:
+        """Store an object from existing files if the present one has this etag."""
+        with _request(self.node):
+            container = await self.container()
+            try:
+                await adopt_object(self._store.records, container, name, payload, _having(etag))
             except PreconditionFailedError:
                 return False
         return True

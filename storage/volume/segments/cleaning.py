@@ -20,6 +20,7 @@ from atoll.log import get_logger
 from native.volume import BLOCK_BYTES, SEGMENT_BLOCKS_MAX, SEGMENT_SHIFT, SUM_BITS
 from storage.volume.catalog.register import Listing, Phase, Register
 from storage.volume.errors import DamagedError, MissingError, UnreachableError
+from storage.volume.segments.adoption import Adoption
 from storage.volume.segments.base import BaseSegment, segments_of
 from storage.volume.segments.compaction import Compactor
 from storage.volume.segments.layout import PIECE_BLOCKS, ClosedHead, object_name
@@ -43,6 +44,7 @@ class Cleaner:
         self.compactor = Compactor(readers, self.liveness)
         self.cleaned_bytes = self.compactor.cleaned_bytes
         self.copied_bytes = self.compactor.copied_bytes
+        self._adoption = Adoption(readers.copies)
         self._readers = readers
         self._copies = readers.copies
         self._catalog = readers.catalog
@@ -109,6 +111,13 @@ class Cleaner:
             return
         has = np.zeros(SEGMENT_BLOCKS_MAX, np.bool_)
         has[(places >> np.uint64(SUM_BITS)) % np.uint64(SEGMENT_BLOCKS_MAX)] = True
+        if await self._adoption.store(name, listing, places, old.etag if old else None):
+            layout = self._copies.layout
+            dead = np.flatnonzero(~has[: layout.stored_blocks(layout.size_bytes)]).astype(np.uint64)
+            self.liveness.families[family].garbage.add(
+                dead << np.uint64(SUM_BITS) | np.uint64(first)
+            )
+            return
         async with self._copies.budget.buffer(len(places) * BLOCK_BYTES):
             pieces = [ClosedHead(listing.serial, has).dump()]
             count = min(PIECE_BLOCKS, self.piece_bytes_max() // BLOCK_BYTES)

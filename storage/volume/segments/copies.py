@@ -99,18 +99,18 @@ class Copies:
         capacity = f"-{blocks}" if 0 < blocks < self.layout.blocks else ""
         nonce = self.world.random.randbytes(6).hex() + capacity
         copy = Copy(site, str(name._replace(nonce=nonce)))
-        await self._call(copy, "copy.create", index, margin)
+        await self.call(copy, "copy.create", index, margin)
         return copy
 
     def writable(self, copy: Copy) -> Writable:
         """Return a copy of this node that takes writes."""
-        return self._files(copy.site.device, copy.name).writable(copy.name)
+        return self.files(copy.site.device, copy.name).writable(copy.name)
 
     async def append(
         self, copy: Copy, index: int, entries: bytes, block: int, data: Buffer, *, syncs: bool
     ) -> None:
         """Append entries and their blocks, and maybe sync."""
-        await self._call(copy, "copy.append", index, entries, block, syncs, data=data)
+        await self.call(copy, "copy.append", index, entries, block, syncs, data=data)
 
     async def open_line(self, copy: Copy) -> Line | None:
         """Return a line to a copy, if its node offers one. The caller closes its stream."""
@@ -119,11 +119,11 @@ class Copies:
 
     async def fence(self, copy: Copy) -> None:
         """Have a copy take nothing any more."""
-        await self._call(copy, "copy.fence")
+        await self.call(copy, "copy.fence")
 
     async def read(self, copy: Copy, offset: int, size_bytes: int) -> bytes | memoryview:
         """Return bytes of a copy, whatever they are."""
-        return (await self._call(copy, "copy.read", offset, size_bytes)).data
+        return (await self.call(copy, "copy.read", offset, size_bytes)).data
 
     async def table(self, copy: Copy) -> bytes | memoryview:
         """Return all entries of a copy, valid or not."""
@@ -135,14 +135,14 @@ class Copies:
 
     async def settle(self, copy: Copy, key: int, first: int, last: int) -> Reply:
         """See `SegmentFiles.settle`."""
-        return await self._call(copy, "copy.settle", key, first, last)
+        return await self.call(copy, "copy.settle", key, first, last)
 
     async def discard(self, copies: Collection[Copy]) -> None:
         """Remove copies that no register names. Nodes that miss it find out by themselves."""
 
         async def remove(copy: Copy) -> None:
             with suppress(*ERRORS), trio.move_on_after(REMOVE_S_MAX):
-                await self._call(copy, "copy.remove")
+                await self.call(copy, "copy.remove")
 
         up = self.cluster.nodes()
         await gather(remove, [one for one in copies if one.site.node in up])
@@ -185,11 +185,13 @@ class Copies:
         for files in self._devices.values():
             files.close()
 
-    async def _call(self, copy: Copy, method: str, *more: object, data: Buffer = b"") -> Reply:
+    async def call(self, copy: Copy, method: str, *more: object, data: Buffer = b"") -> Reply:
+        """Call a method of a copy's node, with its device and name as the first arguments."""
         node, device = copy.site
         return await self.cluster.call(node, method, (device, copy.name, *more), data)
 
-    def _files(self, device: int, name: str) -> SegmentFiles:
+    def files(self, device: int, name: str) -> SegmentFiles:
+        """Check the first arguments of a call, and return the files of that local device."""
         if "/" in name:
             raise VolumeError(f"{name!r} is no name of a segment")
         files = self.devices().get(device)
@@ -198,7 +200,7 @@ class Copies:
         return files
 
     async def _create(self, _: Buffer, device: int, name: str, index: int, margin: int) -> Reply:
-        await self._files(device, name).create(name, index, margin)
+        await self.files(device, name).create(name, index, margin)
         return Reply(None)
 
     async def _append(
@@ -211,7 +213,7 @@ class Copies:
         block: int,
         syncs: bool,
     ) -> Reply:
-        copy = self._files(device, name).writable(name)
+        copy = self.files(device, name).writable(name)
         if entries:
             copy.write(index, entries, block, [data] if data else ())
         await (copy.sync(is_urgent=True) if syncs else trio.lowlevel.checkpoint())
@@ -219,24 +221,24 @@ class Copies:
 
     async def _line(self, stream: NativeStream, device: int, name: str) -> bool:
         direct_writes = isinstance(self.world.disk, DirectDisk)
-        return await serve_line(stream, self._files(device, name).writable(name), direct_writes)
+        return await serve_line(stream, self.files(device, name).writable(name), direct_writes)
 
     async def _fence(self, _: Buffer, device: int, name: str) -> Reply:
-        self._files(device, name).fence(name)
+        self.files(device, name).fence(name)
         await trio.lowlevel.checkpoint()
         return Reply(None)
 
     async def _read(self, _: Buffer, device: int, name: str, offset: int, size_bytes: int) -> Reply:
-        data = await self._files(device, name).read(name, offset, size_bytes)
+        data = await self.files(device, name).read(name, offset, size_bytes)
         return Reply(None, memoryview(data))
 
     async def _settle(
         self, _: Buffer, device: int, name: str, key: int, first: int, last: int
     ) -> Reply:
-        return Reply(*await self._files(device, name).settle(name, key, first, last))
+        return Reply(*await self.files(device, name).settle(name, key, first, last))
 
     async def _remove(self, _: Buffer, device: int, name: str) -> Reply:
-        await self._files(device, name).remove(name)
+        await self.files(device, name).remove(name)
         if parsed := FileName.parse(name):
             self.on_remove(parsed)
         return Reply(None)

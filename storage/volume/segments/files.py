@@ -1,16 +1,17 @@
 """The copies of open segments on one device. Here writers are fenced.
 
 A file takes writes only from its creation until it is fenced, a write or a sync fails, or this
-process ends. Nothing opens it for writing again, so a fence needs no record and never expires.
+process ends. Nothing appends to it again, so a fence needs no record and never expires.
 
 Files that nobody needs are used again: their blocks are written already, which makes each sync
 cheaper. What was left there is harmless, since entries count only under their segment's key.
 Files of an earlier process are not: a disk that hung may yet carry out its last write.
+Neither are files that were handed over to the object store.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from functools import partial
 from pathlib import Path
@@ -50,6 +51,8 @@ PLENTY_SEGMENTS: Final = 16
 """With less room than this, no file is kept spare."""
 FREQUENT_SYNCS: Final = 512
 """After so many since the last new file, the next one is written in advance."""
+FINISH_S_MAX: Final = 1.0
+"""How long to wait for a copy's fence. A segment can be sealed while its last mirror catches up."""
 
 
 class Writable:
@@ -58,12 +61,15 @@ class Writable:
     Attributes:
         index: the index of the entry that has to come next.
         refusal: why it takes nothing any more.
+        syncs: how often it was synced.
     """
 
     def __init__(self, file: BlockFile, layout: Layout, work: DiskWork, index: int) -> None:
         self.file = file
         self.index = self._synced = index
         self.refusal = ""
+        self.fenced = trio.Event()
+        self.syncs = 0
         self._layout = layout
         self._work = work
         self._users = 0  # syncs and writes, which keep the file open
@@ -82,6 +88,11 @@ class Writable:
     def is_in_use(self) -> bool:
         """Whether a thread is writing or syncing it, which may outlast a fence."""
         return self._users > 0
+
+    @property
+    def is_finished(self) -> bool:
+        """Whether it was fenced without a failure, and all its entries are durable."""
+        return self.refusal == FENCED and not self._users and self._synced == self.index
 
     @contextmanager
     def _using(self, operation: str) -> Iterator[None]:
@@ -140,6 +151,7 @@ class Writable:
     def note_syncs(self, index: int, count: int, slowest_s: float) -> None:
         """Take note that it was synced up to an entry."""
         self._synced = index
+        self.syncs += count
         self._work.note_syncs(self, count, slowest_s)
 
     def record_mirror_sync(self, duration_s: float) -> None:
@@ -165,6 +177,7 @@ class Writable:
         """Take nothing any more."""
         if not self.refusal:
             self.refusal = reason
+            self.fenced.set()
             if not self._users:
                 self.file.close()
 
@@ -222,8 +235,9 @@ class SegmentFiles:
         """
         if self._layout.blocks_of(name) == self._layout.blocks:
             self._needed_at = trio.current_time()
-        is_synced_often = self.work.syncs - self._syncs_before >= FREQUENT_SYNCS
-        self._syncs_before = self.work.syncs
+        syncs = self.work.syncs
+        is_synced_often = syncs - self._syncs_before >= FREQUENT_SYNCS
+        self._syncs_before = syncs
         async with self._lock:
             await self.work.change(self._create, name, margin, is_synced_often)
             file = await self.work.read(self._disk.open_blocks, self.open / name)
@@ -299,13 +313,13 @@ class SegmentFiles:
     async def read(self, name: str, offset: int, size_bytes: int) -> bytearray:
         """Return bytes of a copy, whatever they are."""
 
-        def work() -> bytearray:
+        def read_file() -> bytearray:
             data = bytearray(size_bytes)
             with closing(self._disk.open_blocks(self.open / name)) as file:
                 file.read_into(data, offset)
             return data
 
-        return await self.work.read(work)
+        return await self.work.read(read_file)
 
     async def settle(self, name: str, key: int, first: int, last: int) -> tuple[bool, bytes]:
         """Have some entries of a fenced copy last, unless the disk hangs.
@@ -338,6 +352,38 @@ class SegmentFiles:
             if writes:
                 file.sync()
         return bytes(is_whole)
+
+    async def finished(self, name: str) -> Writable | None:
+        """Return a copy of full size, if this process has finished it and not handed it over."""
+        with trio.move_on_after(FINISH_S_MAX):
+            await (
+                self._own[name].fenced.wait() if name in self._own else trio.lowlevel.checkpoint()
+            )
+        copy = self._own.get(name)
+        return copy if copy and copy.is_finished else None
+
+    async def hand_over(self, name: str, convert: Callable[[BlockFile], None]) -> None:
+        """Let a blocking function give a finished copy a second name.
+
+        Whatever the outcome, the file is neither recycled nor handed over again: both would
+        overwrite what the second name refers to.
+
+        Raises:
+            FailedError: the copy is not `finished`.
+        """
+
+        def open_and_convert() -> None:
+            with closing(self._disk.open_blocks(self.open / name)) as file:
+                try:
+                    convert(file)
+                except FileExistsError as error:
+                    raise FailedError(f"another copy was handed over: {error}") from error
+
+        copy = await self.finished(name)
+        async with self._lock:
+            if copy is None or self._own.pop(name, None) is None:
+                raise FailedError(f"the copy {name} is unfinished, or was handed over already")
+            await self.work.change(open_and_convert)
 
     async def remove(self, name: str) -> None:
         """Remove a copy that no register names, if it is there."""

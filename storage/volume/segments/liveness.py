@@ -86,6 +86,7 @@ class Liveness:
         self._readers = readers
         self._catalog = readers.catalog
         self._objects = readers.copies.cluster.segments
+        self._blocks = readers.copies.layout.stored_blocks
         self._locks = Locks()
         self._catalog.on_drop = self.drop
 
@@ -173,10 +174,10 @@ class Liveness:
         """Return how many blocks some closed segments have."""
         if len(numbers) > LOOKUPS_MAX:
             listing = await self._objects.listing(f"{family}/")
-            sizes = {number_of(entry.name): _blocks(entry.size_bytes) for entry in listing}
+            sizes = {number_of(entry.name): self._blocks(entry.size_bytes) for entry in listing}
             return {number: sizes.get(number, 0) for number in numbers}
         objects = await gather(self._objects.find, map(partial(object_name, family), numbers))
-        blocks = (_blocks(stored.size_bytes) if stored else 0 for stored in objects)
+        blocks = (self._blocks(stored.size_bytes) if stored else 0 for stored in objects)
         return dict(zip(numbers, blocks, strict=True))
 
     async def walk(self, family: str) -> None:
@@ -211,7 +212,7 @@ class Liveness:
             if self._reuses_numbers(record):
                 state.garbage.trim(0)
                 state.etags = {number: entry.etag for number, entry in stored.items()}
-            sizes = {number: _blocks(entry.size_bytes) for number, entry in stored.items()}
+            sizes = {number: self._blocks(entry.size_bytes) for number, entry in stored.items()}
             if refuted := state.garbage.replace(live, sizes):
                 log.warning("a map leads to dead blocks", family=family, segments=refuted)
             unused = live.segments[~live.used.any(axis=1)].tolist()
@@ -260,7 +261,3 @@ def _roots(members: Members) -> set[int]:
 
 def _open_segments(members: Mapping[Ref, Register | None]) -> set[int]:
     return {entry.number for register in members.values() if register for entry in register.log}
-
-
-def _blocks(object_bytes: int) -> int:
-    return object_bytes // BLOCK_BYTES - 1

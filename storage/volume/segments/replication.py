@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import math
 from array import array
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
@@ -34,7 +34,7 @@ from storage.volume.cluster import NO_DEVICE, Site
 from storage.volume.errors import ERRORS, FailedError, HangingError, NoRoomError, UnreachableError
 from storage.volume.segments.copies import Copies
 from storage.volume.segments.files import FENCED, URGENT_MARGIN, Writable
-from storage.volume.segments.layout import PIECE_BLOCKS, FileName
+from storage.volume.segments.layout import PIECE_BLOCKS, FileName, object_name
 from storage.volume.segments.line import Append, Line
 from storage.volume.waiting import Signal
 
@@ -114,6 +114,7 @@ class OpenSegment:
         self._followers: list[_Follower] = []
         self._lent: dict[_Follower, LineState] = {}
         self._sites: list[Site] = []
+        self._preferred: Collection[Site] = ()  # copies there can become the closed segment
         self._listed: tuple[Copy, ...] = ()
         self._wanted = self._woken_at = 0
         self._error: Exception | None = None
@@ -228,6 +229,8 @@ class OpenSegment:
         try:
             self.name = await naming()
             self.number = self._copies.layout.number(self.name.serial)
+            closed_name = object_name(self.name.family, self.number)
+            self._preferred = self._copies.cluster.segments.adopters(closed_name)
             await self._create_home()
             with self._scope:
                 async with trio.open_nursery() as nursery:
@@ -280,7 +283,7 @@ class OpenSegment:
 
     async def _try_homes(self) -> None:
         failure: Exception = UnreachableError("this node has no device")
-        for site in self._copies.cluster.homes():
+        for site in self._copies.cluster.homes(self._preferred):
             try:
                 copy = await self._copies.create(site, self.name, self._margin, 0, self.capacity)
             except ERRORS as error:
@@ -323,7 +326,7 @@ class OpenSegment:
         """Keep one more copy, wherever there can be one."""
         failed: dict[Site, Exception] = {}
         while not self.is_done:
-            site = self._copies.cluster.choose(self._sites, failed)
+            site = self._copies.cluster.choose(self._sites, failed, self._preferred)
             if site is None:
                 await self._refuse_if_full(failed)
                 failed.clear()

@@ -109,13 +109,14 @@ class ClosedSource(Source):
     def __init__(self, found: Found, head: ClosedHead) -> None:
         self.version = found.etag
         self._found = found
+        self._gap = head.gap
         self._bitmap = np.packbits(head.has, bitorder="little").tobytes()
 
     def slot(self, place: int) -> int | None:
         """Return which block of the object it is; the header is block 0."""
         block = Place.of(place).block
         bits = int.from_bytes(self._bitmap[: block // 8 + 1], "little") & (2 << block) - 1
-        return bits.bit_count() if bits >> block else None
+        return self._gap + bits.bit_count() if bits >> block else None
 
     def fallbacks(self) -> Sequence[ReadSlots]:
         """Return a read through the store, which also reports damage and decodes lost fragments."""
@@ -126,7 +127,8 @@ class ClosedSource(Source):
 
     async def locate(self, devices: Devices) -> Location | None:
         """Return the nearest replica, or the data fragments."""
-        return await self._locate_object(devices, self._found, BLOCK_BYTES, self._bitmap)
+        offset = (1 + self._gap) * BLOCK_BYTES
+        return await self._locate_object(devices, self._found, offset, self._bitmap)
 
 
 class ImageSource(Source):

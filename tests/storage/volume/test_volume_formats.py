@@ -43,6 +43,9 @@ def test_segments() -> None:
     golden = b"ATOLLBLK\x01\0\0\0\x07\0\0\0\0\0\0\0\x0a".ljust(4096, b"\0")
     assert ClosedHead(7, np.isin(np.arange(8192), [1, 3])).dump() == golden
     assert ClosedHead.parse(bytearray(golden)).slots()[:5].tolist() == [0, 1, 0, 2, 0]
+    adopted = (golden[:8] + b"\x02" + golden[9:1044] + b"\x20").ljust(4096, b"\0")
+    assert ClosedHead(7, np.isin(np.arange(8192), [1, 3]), 32).dump() == adopted
+    assert ClosedHead.parse(bytearray(adopted)).slots()[:5].tolist() == [0, 33, 0, 34, 0]
     assert FileName.parse("p+a.b+1+2+3+4+n") == FileName("p/a.b", "1", "2", 3, 4, "n")
 
 

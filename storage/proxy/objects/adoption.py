@@ -1,0 +1,122 @@
+"""Stores an object whose bytes are on its devices already, in files that become its payload.
+
+It is for replicated containers of the system's account: it applies no quota, encryption or tier.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
+from typing import NamedTuple
+
+import trio
+
+from storage.model.container import ContainerRecord
+from storage.model.errors import OutcomeUnknownError, UnavailableError
+from storage.model.object import (
+    RECORD_VERSION,
+    Location,
+    ObjectRecord,
+    State,
+    Where,
+    describe_payload,
+)
+from storage.model.timestamp import ZERO, Timestamp
+from storage.proxy.agreement.name import Name
+from storage.proxy.agreement.quorum import majority
+from storage.proxy.engine import Condition, Versioning
+from storage.proxy.payloads.copies import CATCH_UP_S_MAX, Copies
+from storage.proxy.payloads.copying import copy_payload
+from storage.proxy.payloads.fanout import FAILURES
+from storage.proxy.registers.records import Records
+from storage.replica.interface import Replica
+
+
+class ExistingPayload(NamedTuple):
+    """Bytes that some devices can turn into a payload file.
+
+    Attributes:
+        digest: their BLAKE3.
+        publish: gets the write id and the description, and does what `PayloadWriter.publish` does.
+            It returns the file's checksum for each device that succeeded, the best source first.
+    """
+
+    size_bytes: int
+    digest: bytes
+    publish: Callable[[bytes, dict[str, str]], Awaitable[Mapping[int, bytes]]]
+
+
+async def adopt_object(
+    records: Records,
+    container: ContainerRecord,
+    name: str,
+    payload: ExistingPayload,
+    condition: Condition,
+) -> None:
+    """Store an object as a PUT does, and with its errors. On cancel: it may be stored."""
+    context, recorder = records.context, records.recorder
+    if container.is_moving or context.placement.erasure(container.policy):
+        raise UnavailableError(f"{container.name} is erasure coded, or is changing its policy")
+    target, write_id = records.writes.target(container, name), context.clock.now()
+    record = _describe(container, name, write_id, payload)
+    try:
+        checksums = await payload.publish(write_id, describe_payload(target.name.prefix, record))
+        locations = await _complete(context.voters.replicas, target.name, record, checksums)
+        judge = recorder.of_living(container, condition)
+        await recorder.store(target, record, judge, Versioning.OFF, locations=locations)
+    except (OutcomeUnknownError, ExceptionGroup):
+        raise
+    except Exception:  # not if cancelled: the record may have been sent
+        await Copies(context, target.name, write_id).discard()
+        raise
+
+
+async def _complete(
+    replicas: Mapping[int, Replica],
+    name: Name,
+    record: ObjectRecord,
+    checksums: Mapping[int, bytes],
+) -> dict[int, Location]:
+    """Copy the payload to the voters that lack it; return its locations on at least a majority."""
+    voters = [number for number in name.voters if number in replicas]
+    locations = {
+        number: Location(Where.FILE, checksum)
+        for number, checksum in checksums.items()
+        if number in voters
+    }
+    if len(locations) < majority(len(name.voters)):
+        raise UnavailableError(f"only {len(locations)} devices have a file of {record.name}")
+    first = next(iter(locations))
+    stored, source = record._replace(location=locations[first]), replicas[first]
+    lacking = {number: replicas[number] for number in voters if number not in locations}
+    for number, replica in lacking.items():
+        with suppress(*FAILURES), trio.move_on_after(CATCH_UP_S_MAX):  # replication will retry
+            location = await copy_payload(name.prefix, stored, source, replica)
+            if location is None:
+                raise UnavailableError(f"device {first} has no intact file of {record.name}")
+            locations[number] = location
+    return locations
+
+
+def _describe(
+    container: ContainerRecord, name: str, write_id: Timestamp, payload: ExistingPayload
+) -> ObjectRecord:
+    return ObjectRecord(
+        RECORD_VERSION,
+        container.account,
+        container.name,
+        name,
+        container.id,
+        write_id,
+        ZERO,
+        ZERO,
+        State.DATA,
+        payload.size_bytes,
+        payload.digest[:16].hex(),  # this ETag only has to tell versions apart
+        "",
+        {},
+        {},
+        payload.digest,
+        location=Location(),
+        is_null=True,
+    )
