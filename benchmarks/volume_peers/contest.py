@@ -16,7 +16,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import NamedTuple, TypeVar
 
-from benchmarks.report import Comparison, Row, comparison, lines, ratio_row, take_turns
+from benchmarks.report import Row, Turn, comparison, lines, ratio_row, take_turns, value_row
 from benchmarks.volume_peers import loads
 from benchmarks.volume_peers.stores import Atoll, Ceph, QemuNbd, Store
 
@@ -42,29 +42,51 @@ class Contest:
         """Run a load on both, without a row."""
         _prepare(load, self.ours, self.reference)
 
-    def compare(self, state: str, load: loads.Load, at_least: float) -> Comparison:
-        """Add the row of a load, and return its CPU times."""
+    def compare(self, state: str, load: loads.Load, at_least: float) -> list[Turn[loads.Result]]:
+        """Add the row of a load, and return its measurements."""
         measures = (partial(load.measure, store) for store in (self.ours, self.reference))
         turns = take_turns(self.rounds, *measures)
-        rate, cpu = (comparison(turns, attrgetter(name)) for name in loads.Result._fields)
+        rate, cpu = (comparison(turns, attrgetter(name)) for name in ("rate", "cpu_ms"))
         row = ratio_row(f"{state}: {load.name}", rate, at_least=at_least)
         self.rows.append(row | {"cpu_ms": (cpu.value, cpu.reference)})
         print(lines(self.rows)[-1], file=sys.stderr)  # progress, since all rows take minutes
-        return cpu
+        return turns
+
+    def match(self, state: str, *jobs: loads.Load) -> None:
+        """Add the rows of loads in which Atoll should at least equal the reference."""
+        for load in jobs:
+            self.compare(state, load, 1)
+
+
+def _large_writes(contest: Contest) -> None:
+    turns = contest.compare("3 copies", loads.FILL, 1.5)
+    cpu = comparison(turns, attrgetter("cpu_ms"))
+    contest.rows.append(ratio_row("3 copies: CPU ms of a 1 MiB write", cpu, at_most=2))
+    flushed = contest.compare("3 copies", loads.FILL_FLUSHED, 1)
+    for suffix, results in (("", turns), (", a flush after 8", flushed)):
+        name = f"3 copies: disk bytes per byte of 1 MiB writes{suffix}"
+        amplification = comparison(results, attrgetter("amplification")).value
+        contest.rows.append(value_row(name, amplification, at_most=3.5))
 
 
 def _replicated(contest: Contest) -> None:
-    cpu = contest.compare("3 copies", loads.FILL, 1.5)
-    contest.rows.append(ratio_row("3 copies: CPU ms of a 1 MiB write", cpu, at_most=2))
+    _large_writes(contest)
     contest.compare("3 copies", loads.COLD, 2)
+    contest.match("3 copies", loads.COLD_SINGLE, loads.COLD_LARGE)
     contest.prepare(loads.WARMING)
     contest.compare("3 copies", loads.WARM, 3.6)
+    contest.match("3 copies", loads.WARM_SINGLE)
     contest.ours.attach_over_tcp()
     contest.prepare(loads.WARMING)
     contest.compare("3 copies, --tcp", loads.WARM, 2)
+    contest.prepare(loads.DURABLE)
+    contest.match("3 copies, --tcp", loads.DURABLE)
     contest.ours.settle()
     contest.prepare(loads.DURABLE)
     contest.compare("3 copies", loads.DURABLE, 3)
+    contest.match("3 copies", loads.DURABLE_MANY, loads.UNFLUSHED_SINGLE, loads.UNFLUSHED)
+    contest.ours.settle()
+    contest.match("3 copies", loads.MIXED, loads.SCATTERED)
 
 
 def _replicated_aged(contest: Contest) -> None:
@@ -72,16 +94,24 @@ def _replicated_aged(contest: Contest) -> None:
     contest.ours.attach_without_copy()
     for load, at_least in ((loads.COLD_SINGLE, 1), (loads.COLD, 1.5), (loads.COLD_LARGE, 1)):
         contest.compare("no local copy, aged", load, at_least)
+    contest.prepare(loads.DURABLE)
+    contest.match("no local copy", loads.DURABLE)
+    contest.ours.attach_with_copy()
+    loads.AGING.measure(contest.ours)  # again, because large reads defragment the volume
+    contest.match("3 copies, aged", loads.COLD_LARGE)
 
 
 def _coded(contest: Contest) -> None:
-    contest.prepare(loads.FILL)
+    contest.match("2+1", loads.FILL)
     contest.compare("2+1", loads.COLD, 1.2)
-    contest.compare("2+1", loads.COLD_LARGE, 1)
+    contest.match("2+1", loads.COLD_SINGLE, loads.COLD_LARGE, loads.MIXED)
+    contest.prepare(loads.DURABLE)
+    contest.match("2+1", loads.DURABLE, loads.DURABLE_MANY, loads.SCATTERED)
+    contest.ours.settle()
 
 
 def _coded_aged(contest: Contest) -> None:
-    contest.compare("2+1, aged", loads.COLD_LARGE, 1)
+    contest.match("2+1, aged", loads.COLD, loads.COLD_LARGE)
 
 
 def _single(contest: Contest) -> None:

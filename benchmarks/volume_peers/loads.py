@@ -7,16 +7,18 @@ from typing import NamedTuple
 
 from benchmarks.volume_peers.stores import SIZE_MIB, Store, output
 
+_COMMON = f"name=job size={SIZE_MIB}m randrepeat=0 output-format=json thread group_reporting"
 _TIMED = "time_based runtime=2"
 _SAMPLE = f"runtime=2 io_size={SIZE_MIB // 16}m"
 """A small part of the blocks, so that read-ahead cannot turn a cold load into a warm one."""
 
 
 class Result(NamedTuple):
-    """Requests per second, and the servers' CPU time for each."""
+    """Requests per second, the servers' CPU time for each, and disk bytes per written byte."""
 
     rate: float
     cpu_ms: float
+    amplification: float
 
 
 class Load(NamedTuple):
@@ -39,25 +41,40 @@ class Load(NamedTuple):
         """Run the job once."""
         if self.is_cold:
             store.drop_caches()
-        options = f"name=job size={SIZE_MIB}m randrepeat=0 output-format=json {self.options} "
-        options += self.flush if store.needs_flush else ""
-        before_s = store.cpu_s()
+        options = f"{_COMMON} {self.options} {self.flush if store.needs_flush else ''}"
+        before_s, before_bytes = store.cpu_s(), store.written_bytes()
         text = output("fio", *(f"--{option}" for option in options.split()), *store.target)
         if self.settles:
             store.settle()
         job = json.loads(text[text.index("{") :])["jobs"][0]
         rate, requests = (job["read"][key] + job["write"][key] for key in ("iops", "total_ios"))
-        return Result(rate, (store.cpu_s() - before_s) * 1000 / requests)
+        size_bytes = job["write"]["io_bytes"]
+        amplification = (store.written_bytes() - before_bytes) / size_bytes if size_bytes else 0
+        return Result(rate, (store.cpu_s() - before_s) * 1000 / requests, amplification)
 
 
 FILL = Load("1 MiB writes/s, 4 at once", "rw=write bs=1m iodepth=4 end_fsync=1", settles=True)
+FILL_FLUSHED = FILL._replace(name="1 MiB writes/s, 4 at once, a flush after 8", flush="fsync=8")
 AGING = Load("aging", "rw=randwrite bs=16k iodepth=32 end_fsync=1", settles=True)
+SCATTERED = Load(
+    "16 KiB writes/s, 32 at once, a flush after 32",
+    f"rw=randwrite bs=16k iodepth=32 end_fsync=1 {_TIMED}",
+    "fsync=32",
+)
 WARMING = Load("warming", "rw=read bs=1m iodepth=4")
 WARM = Load("warm 4 KiB reads/s, 32 at once", f"rw=randread bs=4k iodepth=32 {_TIMED}")
+WARM_SINGLE = Load("warm 4 KiB reads/s, 1 at once", f"rw=randread bs=4k {_TIMED}")
 COLD = Load("cold 4 KiB reads/s, 32 at once", f"rw=randread bs=4k iodepth=32 {_SAMPLE}", "", True)
 COLD_SINGLE = Load("cold 4 KiB reads/s, 1 at once", f"rw=randread bs=4k {_SAMPLE}", is_cold=True)
 COLD_LARGE = Load("cold 1 MiB reads/s, 4 at once", f"{WARMING.options} runtime=4", is_cold=True)
 DURABLE = Load("flushed 4 KiB writes/s, 1 at once", f"rw=randwrite bs=4k {_TIMED}", "fsync=1")
+DURABLE_MANY = Load(
+    "flushed 4 KiB writes/s, 16 at once",
+    f"{DURABLE.options} iodepth=16",
+    "iodepth=1 numjobs=16 fsync=1",  # in one job, fio would not wait for each write's flush
+)
+UNFLUSHED_SINGLE = Load("unflushed 4 KiB writes/s, 1 at once", DURABLE.options)
+UNFLUSHED = Load("unflushed 4 KiB writes/s, 32 at once", f"{DURABLE.options} iodepth=32")
 MIXED = Load(
     "cold 4 KiB requests/s, 70 % reads, 32 at once",
     f"rw=randrw rwmixread=70 bs=4k iodepth=32 {_SAMPLE}",

@@ -83,9 +83,18 @@ class Store:
             )
         self._daemons.append(daemon)
 
+    def processes(self) -> list[Process]:
+        """Return all its processes."""
+        return [process for root in self._daemons for process in Process(root.pid).family()]
+
     def cpu_s(self) -> float:
-        """Return the CPU time of all its processes."""
-        return sum(one.cpu_s() for root in self._daemons for one in Process(root.pid).family())
+        """Return their CPU time."""
+        return sum(process.cpu_s() for process in self.processes())
+
+    def written_bytes(self) -> int:
+        """Return how much they have sent to the disks; see proc_pid_io(5)."""
+        texts = (Path(f"/proc/{process.pid}/io").read_text() for process in self.processes())
+        return sum(int(text.partition("\nwrite_bytes:")[2].split()[0]) for text in texts)
 
     def settle(self) -> None:
         """Wait for the background work that writes have caused."""
@@ -196,6 +205,12 @@ class Atoll(Store):
         output("mount", "--bind", certificates, trusted)
         self.target = ("--ioengine=nbd", f"--uri={uri}")
 
+    def attach_with_copy(self) -> None:
+        """Move the attachment back to the first node."""
+        self._detach()
+        self._node = self._first
+        self._attach()
+
     def attach_without_copy(self) -> None:
         """Add a node that has no device, and move the attachment there."""
         self._detach()
@@ -209,9 +224,9 @@ class Atoll(Store):
         self._clouds[-1].start()
         self._attach()
 
-    def cpu_s(self) -> float:
-        """Return the CPU time of all nodes."""
-        return sum(cloud.cpu_s() for cloud in self._clouds)
+    def processes(self) -> list[Process]:
+        """Return the processes of all nodes."""
+        return [process for cloud in self._clouds for process in cloud.processes()]
 
     def close(self) -> None:
         """Stop all nodes."""
