@@ -79,6 +79,7 @@ MODULES = (
     "storage.model.lock",
     "storage.model.metadata",
     "storage.model.mutation",
+    "storage.model.mutation_wire",
     "storage.model.object",
     "storage.model.packers",
     "storage.model.paging",

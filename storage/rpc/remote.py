@@ -16,7 +16,8 @@ from storage.model.attachments import detach
 from storage.model.blocks import BLOCK_SIZE_BYTES
 from storage.model.features import UPLOAD_MODES
 from storage.model.fragments import Fragment
-from storage.model.mutation import Mutation, Outcome, PackFragment, pack_group, unpack_outcomes
+from storage.model.mutation import Mutation, Outcome, PackFragment
+from storage.model.mutation_wire import pack_group, unpack_outcomes
 from storage.model.object import ObjectRecord
 from storage.placement.epochs import Epochs
 from storage.replica.decoding import Decode, plain

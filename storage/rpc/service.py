@@ -14,7 +14,8 @@ from storage.model.attachments import attach
 from storage.model.blocks import BLOCK_SIZE_BYTES
 from storage.model.errors import StoreError
 from storage.model.fragments import Fragment
-from storage.model.mutation import Mutation, pack_outcomes, unpack_group
+from storage.model.mutation import Mutation
+from storage.model.mutation_wire import pack_outcomes, unpack_group
 from storage.placement.epochs import Epochs
 from storage.replica import reads
 from storage.replica.decoding import Decode

@@ -13,7 +13,8 @@ from atoll.fairness.priority import has_priority, request_priority
 from atoll.ticking import rest
 from atoll.world import Stream, World
 from storage.model.attachments import detach
-from storage.model.mutation import Mutation, Outcome, WriteEarly, pack_group, unpack_outcomes
+from storage.model.mutation import Mutation, Outcome, WriteEarly
+from storage.model.mutation_wire import pack_group, unpack_outcomes
 from storage.writer.early_writes import LastHint
 from storage.writer.frame import FrameDecoder, FrameError, frame, frame_before
 from storage.writer.outgoing import Outgoing

@@ -7,7 +7,7 @@ one collects, so many small writes share the cost of a sync.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import TypeVar
 
@@ -17,9 +17,10 @@ from atoll.fairness.priority import Overtaking
 from atoll.ticking import note_activity
 from atoll.world import Listener, Stream, World
 from storage.device.timing import DiskTimer
-from storage.model.attachments import attach
-from storage.model.mutation import GROUP_SIZE_BYTES_MAX, Mutation, pack_outcomes, unpack_group
-from storage.writer.early_writes import LastHint
+from storage.model.attachments import attach, image_of
+from storage.model.mutation import GROUP_SIZE_BYTES_MAX, Mutation, Outcome
+from storage.model.mutation_wire import pack_outcomes, unpack_group
+from storage.writer.early_writes import LastHint, lone_hint
 from storage.writer.frame import FrameDecoder, FrameError, frame, split_frame
 from storage.writer.outgoing import Outgoing
 from storage.writer.writer import Writer
@@ -136,17 +137,18 @@ class DiskService:
                 try:
                     packed, image = split_frame(body)
                     number, group = unpack_group(packed)
-                    is_urgent = number < 0
+                    is_urgent, size_bytes = number < 0, len(body)
                     if image:
                         group = last_hint.restore(attach(group, image))
+                        size_bytes = max(size_bytes, len(image_of(group[0])))
                 except (ValueError, TypeError, IndexError) as error:
                     raise FrameError(f"no group of mutations: {error}") from error
-                waiting = _Waiting(answers, number, group, len(body))
+                waiting = _Waiting(answers, number, group, size_bytes)
                 if is_urgent:
                     self._overtaking.insert(self._waiting, [waiting])
                 else:
                     self._waiting.append(waiting)
-                self._waiting_bytes += len(body)
+                self._waiting_bytes += size_bytes
             if self._lone is answers and len(self._waiting) == 1 and not self._has_waiting.is_set():
                 await self._commit()  # it does not wait
             if self._waiting:
@@ -181,16 +183,17 @@ class DiskService:
         self._blocked_clients.unpark_all()
         groups, began_s = [one.group for one in batch], self._world.clock.monotonic_s()
         self._lone = None
+        is_timed = lone_hint(groups) is None  # an ignored hint would make a slow disk look fast
+        apply = self._apply_timed if is_timed else self._writer.apply
         if self._is_quick:
-            answers = self.timer.run(self._writer.apply, groups)
+            answers = apply(groups)
         else:
             with trio.CancelScope(shield=True):  # the disk cannot be interrupted
-                answers = await self._world.threads.run_apart(
-                    self.timer.run, self._writer.apply, groups
-                )
-        spent_s = self._world.clock.monotonic_s() - began_s
-        limit_s = self._quick_s * (1 + len(groups) // QUICK_GROUPS)
-        self._is_quick = spent_s < min(limit_s, QUICK_BATCH_S_MAX)
+                answers = await self._world.threads.run_apart(apply, groups)
+        if is_timed:
+            spent_s = self._world.clock.monotonic_s() - began_s
+            limit_s = self._quick_s * (1 + len(groups) // QUICK_GROUPS)
+            self._is_quick = spent_s < min(limit_s, QUICK_BATCH_S_MAX)
         if self._is_quick and len(groups) == 1:
             self._lone = batch[0].answers
         note_activity()
@@ -201,3 +204,7 @@ class DiskService:
             frames[one.answers].append(frame(pack_outcomes(one.number, outcomes)))
         for outgoing, some in frames.items():
             outgoing.post(b"".join(some), is_last=True)
+
+    def _apply_timed(self, groups: Sequence[list[Mutation]]) -> list[list[Outcome]]:
+        answers: list[list[Outcome]] = self.timer.run(self._writer.apply, groups)
+        return answers

@@ -16,6 +16,7 @@ import trio
 
 from atoll.cohort import keep_step
 from atoll.fairness.priority import has_priority
+from atoll.log import get_logger
 from atoll.world import Threads
 from native.dispatch import LEVEL, Level
 from native.md5 import CAN_SHA256, LANES, Md5, SeparateSha256, update_together
@@ -24,6 +25,8 @@ from storage.proxy.engine import Body
 THREAD_SIZE_BYTES_MIN = 128 * 1024
 """Less is hashed in the time that the way to a thread and back takes."""
 TWO_THREADS_BYTES_MIN = 256 * 1024
+
+log = get_logger()
 
 
 class Result(Protocol):
@@ -47,6 +50,7 @@ class Hashes:
         md5: for the ETag.
         sha256: set if a SHA-256 needs a pass of its own.
         others: get each piece right after the MD5, in the same thread.
+        has_failed: whether a turn failed that may have added a piece to only some of them.
     """
 
     def __init__(self) -> None:
@@ -54,6 +58,7 @@ class Hashes:
         self.sha256: SeparateSha256 | None = None
         self.others: list[Digest] = []
         self.is_skipped = False
+        self.has_failed = False
 
     def skip(self, token: bytes) -> None:
         """Hash a unique token instead of the body, whose ETag only has to tell versions apart."""
@@ -129,6 +134,8 @@ class HashLanes:
         finally:
             self._waiting.pop(hashes, None)
             self._urgent.discard(hashes)
+        if hashes.has_failed:
+            raise RuntimeError("the upload could not be hashed")
 
     def _urgent_first(self) -> dict[Hashes, memoryview]:
         """Return the waiting pieces, reordered. One lane is left to the oldest, so none starves."""
@@ -143,7 +150,12 @@ class HashLanes:
             waiting = self._urgent_first() if self._urgent else self._waiting
             pairs = list(islice(waiting.items(), LANES))
             with trio.CancelScope(shield=True):  # others rely on it; it takes milliseconds of CPU
-                await self._hash(pairs)
+                try:
+                    await self._hash(pairs)
+                except Exception as error:  # such as a thread that cannot be started
+                    log.error("cannot hash uploads", error)
+                    for hashes, _ in pairs:
+                        hashes.has_failed = True
             self._was_shared = len(self._waiting) > 1
             for hashes, _ in pairs:
                 self._waiting.pop(hashes, None)

@@ -15,16 +15,8 @@ from storage.model.account import AccountRecord
 from storage.model.container import ContainerRecord
 from storage.model.event import Event
 from storage.model.fragments import Fragment
-from storage.model.mutation import (
-    ACCEPTED,
-    Mutation,
-    Outcome,
-    Status,
-    pack_group,
-    pack_outcomes,
-    unpack_group,
-    unpack_outcomes,
-)
+from storage.model.mutation import ACCEPTED, Mutation, Outcome, Status
+from storage.model.mutation_wire import pack_group, pack_outcomes, unpack_group, unpack_outcomes
 from storage.model.object import Location, ObjectRecord
 from storage.model.row import Row
 from tests.storage.storage_samples import ACCOUNT_HASH, CONTAINER_HASH, CONTAINER_ID, Samples, at

@@ -6,7 +6,8 @@ import trio.testing
 
 from atoll.world import Stream, World
 from atoll.world.simulated import simulated_world
-from storage.model.mutation import ACCEPTED, ClearDue, Outcome, pack_outcomes, unpack_group
+from storage.model.mutation import ACCEPTED, ClearDue, Outcome
+from storage.model.mutation_wire import pack_outcomes, unpack_group
 from storage.writer.client import (
     EXPIRY_INTERVAL_S,
     RECONNECT_PATIENCE_S,

@@ -16,7 +16,8 @@ from storage.device.lmdb_index import LmdbIndex
 from storage.device.memory_index import MemoryIndex
 from storage.model.event import Event
 from storage.model.index import LATER_TABLES, TABLES, Index
-from storage.model.mutation import ClearEvents, OweEvent, WithdrawEvent, pack_group, unpack_group
+from storage.model.mutation import ClearEvents, OweEvent, WithdrawEvent
+from storage.model.mutation_wire import pack_group, unpack_group
 
 MAP_SIZE_BYTES = 1 << 24
 
