@@ -115,7 +115,7 @@ class PackAppender:
         if early is not None and (
             note or name != early[0] or not bytes(image).startswith(early[1])
         ):
-            self._abandon_early()
+            self.abandon_early()
         if self._end >= self.size_bytes_max or (self._is_synced and self._is_lost()):
             self.sync()
             self.close()
@@ -144,7 +144,7 @@ class PackAppender:
         This stores nothing. If another entry is the next, these bytes become garbage. Their
         placeholder header lets a scan skip them.
         """
-        self._abandon_early()
+        self.abandon_early()
         file, is_full = self._file, self._end >= self.size_bytes_max
         if file is None or is_full or not self._is_synced or self._is_lost():
             return
@@ -158,7 +158,8 @@ class PackAppender:
             raise
         self._early, self._early_end = (name, payload), place.end
 
-    def _abandon_early(self) -> None:
+    def abandon_early(self) -> None:
+        """Turn an early write that no entry has used into garbage."""
         if self._early is not None:
             _ABANDONED.reached()
             self._early = None

@@ -329,6 +329,8 @@ class _Link:
         while connection.is_open:
             with trio.move_on_after(idle_s_max):
                 await connection.closing.wait()
-            if connection.is_idle and trio.current_time() - connection.used_at >= idle_s_max:
+            is_unused = trio.current_time() - connection.used_at >= idle_s_max
+            # After a break, `run` may be waiting for the event that this would replace.
+            if connection.is_open and connection.is_idle and is_unused:
                 self._wanted = trio.Event()
                 connection.retire()

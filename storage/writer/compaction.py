@@ -81,6 +81,8 @@ class Compaction:
         Deletions, holes and copies share one commit, because syncs take most of the time.
         """
         appender = self._appender
+        if level_max > BUSY_LEVEL:  # the open pack may be closed below
+            appender.abandon_early()
         if appender.sizes:  # a pack with deferred fragments looks emptier than it is
             self._transact(lambda _: None)
         filling = appender.pack if level_max <= BUSY_LEVEL else b""

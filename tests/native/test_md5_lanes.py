@@ -2,6 +2,7 @@
 
 import hashlib
 from random import Random
+from unittest.mock import Mock
 
 import pytest
 import trio
@@ -9,8 +10,9 @@ import trio
 import native.md5
 from atoll import cohort
 from atoll.world import real_world
-from native.dispatch import supported_levels
+from native.dispatch import Level, supported_levels
 from native.md5 import LANES, Md5, update_together
+from storage.proxy.payloads import hashing
 from storage.proxy.payloads.hashing import Hashes, HashLanes, hash_together
 from tests.atoll.fairness.test_priority import start_in_order
 
@@ -94,3 +96,20 @@ async def test_quiet_accounts_get_all_lanes_but_one(autojump_clock, monkeypatch)
         names = "abcdefghijABCDEFGH"
         await start_in_order(nursery, names, lambda name: lanes.update(Hashes(), name.encode()))
     assert turns == ["a", "ABCDEFGb", "Hcdefghi", "j"]
+
+
+async def test_a_failed_turn_fails_all_of_its_uploads(monkeypatch):
+    lanes, failures = HashLanes(real_world().threads), []
+    monkeypatch.setattr(hashing, "LEVEL", Level.AVX2)
+    monkeypatch.setattr(hashing, "_update_others", Mock(side_effect=[None, MemoryError, None]))
+
+    async def upload():
+        try:
+            await lanes.update(Hashes(), memoryview(b"piece"))
+        except RuntimeError as error:
+            failures.append(error)
+
+    async with trio.open_nursery() as nursery:
+        for _ in range(4):  # the first has a turn of its own
+            nursery.start_soon(upload)
+    assert len(failures) == 3

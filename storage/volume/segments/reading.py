@@ -38,6 +38,8 @@ from storage.volume.segments.layout import PIECE_BLOCKS, ClosedHead, FileName, o
 from storage.volume.segments.sources import ClosedSource, ImageSource, OpenSource, ReadSlots, Source
 from storage.volume.waiting import AT_ONCE, Signal, gather
 
+SEARCH_WAIT_S_MAX = 0.1
+"""Another task's search that takes longer may be waiting for a node that hangs."""
 BUDGET_BYTES_PER_SOURCE: Final = 2**16
 """Locations get a sixteenth of the memory budget. Each takes a few KiB, and no descriptor."""
 SOURCE_S_MAX: Final = 3600.0
@@ -287,7 +289,12 @@ class Reader:
         if (source := self._sources.get(number)) is None:
             return False
         began_s = trio.current_time()
-        async with self._locks[f"relocate/{number}"]:
+        lock = self._locks[f"relocate/{number}"]
+        with trio.move_on_after(SEARCH_WAIT_S_MAX) as patience:
+            await lock.acquire()
+        if patience.cancelled_caught:
+            return False
+        try:
             if source.located_at > began_s:  # another task has done it meanwhile
                 return True
             if not source.update_bypassed(self._devices) and began_s < source.located_at + RETRY_S:
@@ -299,6 +306,8 @@ class Reader:
                 if location:
                     self.files.set(number, location)
             return location is not None
+        finally:
+            lock.release()
 
     def _postpone_relocation(self, number: int) -> bool:
         """Leave a segment to `Readers` if a bypassed device explains a miss; return whether so."""

@@ -188,5 +188,5 @@ async def test_a_write_stays_charged_if_its_condition_passes_at_last(monkeypatch
         with pytest.raises(ZeroDivisionError):
             judge(0)
         judge(1)
-        await charge.__aexit__(None, TimeoutError(), None)
+        charge.__exit__(None, TimeoutError(), None)
         assert booked

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from storage.model import mutation
+from storage.model import mutation, mutation_wire
 from storage.model.account import AccountRecord
 from storage.model.container import ContainerRecord
 from storage.model.event import Event
@@ -115,7 +115,7 @@ MUTATIONS: dict[type, st.SearchStrategy[Any]] = {
 
 
 def test_every_kind_is_known() -> None:
-    assert list(MUTATIONS) == list(mutation._KINDS)
+    assert list(MUTATIONS) == list(mutation_wire._KINDS)
 
 
 @PROPERTY

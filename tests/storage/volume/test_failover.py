@@ -112,7 +112,7 @@ async def test_native_code_acknowledges_only_what_its_own_log_has_synced(tmp_pat
                 (volume,) = node.volumes.owner.open.values()
                 assert volume.log.synced() >= volume.log.changed
                 assert await client.read(0, BLOCK_BYTES) == block(number)
-            monkeypatch.setattr(OpenSegment, "lend", lambda _: (False, None))
+            monkeypatch.setattr(OpenSegment, "lend", lambda _: None)
             monkeypatch.setattr(Log, "extend", fail_after_a_write)
             for _ in range(3):
                 await client.write(0, block(6))
