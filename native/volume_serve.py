@@ -70,7 +70,12 @@ class LineState:
 
 @dataclass(frozen=True, slots=True)
 class Tail:
-    """Where a log can be written to; see `struct volume_front` in native/src/volume/serve.h."""
+    """Where a log can be written to; see `struct volume_front` in native/src/volume/serve.h.
+
+    Attributes:
+        line: leads to a mirror that a flush needs. Its patience applies to both lines together.
+        second_line: leads to another mirror, which is synced instead of a log that has no vote.
+    """
 
     descriptor: int
     data_offset: int

@@ -12,6 +12,12 @@ static int read_all(int file, uint8_t *data, size_t length, uint64_t offset)
     return pread(file, data, length, (off_t)offset) == (ssize_t)length;
 }
 
+/* Whether the mirror lacks entries, and one append can carry them all. */
+static int fits_append(const struct volume_front *front, const struct volume_line *line)
+{
+    return line->sent < front->index && front->index - line->sent <= VOLUME_SYNC_ENTRIES;
+}
+
 /* Puts what the mirror lacks into `out`, verified, as an append. Returns its length; 0 if it cannot. */
 static size_t put_append(int level, struct volume_front *front, struct volume_line *line)
 {
@@ -19,7 +25,7 @@ static size_t put_append(int level, struct volume_front *front, struct volume_li
     uint64_t places[VOLUME_SYNC_ENTRIES];
     struct volume_append head = {.index = line->sent, .count = (uint16_t)(front->index - line->sent)};
     uint8_t *table = front->out + sizeof head;
-    if (!head.count || head.count > VOLUME_SYNC_ENTRIES ||
+    if (!fits_append(front, line) ||
         !read_all(front->log, table, head.count * VOLUME_ENTRY_BYTES,
                   VOLUME_BLOCK_BYTES + head.index * VOLUME_ENTRY_BYTES))
         return 0;
@@ -44,9 +50,8 @@ static size_t put_append(int level, struct volume_front *front, struct volume_li
 }
 
 /* Sends the mirror the entries that it lacks. Returns 0 if that is not possible. */
-static int send_append(int level, struct volume_front *front, struct volume_line *line)
+static int send_append(int level, struct volume_front *front, struct volume_line *line, int64_t stop_us)
 {
-    int64_t stop_us = now_us() + line->patience_us;
     size_t length = put_append(level, front, line);
     for (size_t at = 0; at < length;) {
         int64_t done = connection_send(line->connection, front->out + at, length - at);
@@ -63,10 +68,10 @@ static int send_append(int level, struct volume_front *front, struct volume_line
 }
 
 /* Whether the mirror has synced in time. Anything but a whole acknowledgement is left unread. */
-static int receive_acknowledgement(struct volume_line *line)
+static int receive_acknowledgement(struct volume_line *line, int64_t stop_us)
 {
     uint32_t check;
-    if (!connection_wait(line->connection, 0, now_us() + line->patience_us) ||
+    if (!connection_wait(line->connection, 0, stop_us) ||
         connection_peek(line->connection, &check, sizeof check) != sizeof check ||
         check != line->check ||
         connection_receive(line->connection, &check, sizeof check) != sizeof check)
@@ -75,25 +80,49 @@ static int receive_acknowledgement(struct volume_line *line)
     return 1;
 }
 
+static void record_sync(struct volume_front *front, int64_t took_us)
+{
+    if (took_us > front->sync_us_max)
+        front->sync_us_max = took_us;
+    front->sync_count++;
+    front->synced = front->index;
+}
+
+/* Syncs the home copy, and meanwhile the mirror, if there is one. Returns as volume_flush. */
+static int sync_home(int level, struct volume_front *front)
+{
+    struct volume_line *line = &front->line;
+    int64_t stop_us = now_us() + line->patience_us;
+    if (line->connection && !send_append(level, front, line, stop_us))
+        return 0;
+    int64_t begin_us = now_us();
+    if (fdatasync(front->log))
+        return -1;
+    int64_t took_us = now_us() - begin_us;
+    record_sync(front, took_us);
+    return !line->connection || receive_acknowledgement(line, stop_us + took_us);
+}
+
+/* Whether both mirrors have synced in time. An unread acknowledgement would make its mirror seem late. */
+static int sync_mirrors(int level, struct volume_front *front)
+{
+    struct volume_line *first = &front->line, *second = &front->second_line;
+    int64_t begin_us = now_us(), stop_us = begin_us + first->patience_us;
+    if (!first->connection || !fits_append(front, second) || !send_append(level, front, first, stop_us))
+        return 0;
+    int has_second = send_append(level, front, second, stop_us) && receive_acknowledgement(second, stop_us);
+    int has_first = receive_acknowledgement(first, stop_us);
+    if (has_first || has_second)
+        record_sync(front, now_us() - begin_us);
+    return has_first && has_second;
+}
+
 int volume_flush(int level, struct volume_front *front)
 {
     if (front->lag) {
-        int has_mirror = front->line.connection != NULL, has_second = front->second_line.connection != NULL;
-        if ((has_mirror && !send_append(level, front, &front->line)) ||
-            (has_second && !send_append(level, front, &front->second_line)))
-            return 0;
-        int64_t begin_us = now_us();
-        if (has_second && !receive_acknowledgement(&front->second_line))
-            return 0;
-        if (!has_second && fdatasync(front->log))
-            return -1;
-        int64_t took_us = now_us() - begin_us;
-        if (took_us > front->sync_us_max)
-            front->sync_us_max = took_us;
-        front->sync_count++;
-        front->synced = front->index;
-        if (has_mirror && !receive_acknowledgement(&front->line))
-            return 0;
+        int result = front->second_line.connection ? sync_mirrors(level, front) : sync_home(level, front);
+        if (result <= 0)
+            return result;
         front->lag = 0;
     }
     if (front->watermark)

@@ -31,7 +31,7 @@ ANSWER_S: Final = 20.0
 LIFE_S_MAX: Final = 3600.0
 """Longer than a segment is open."""
 PATIENCE_S: Final = 0.005
-"""For so long native code waits for a mirror, and with it the event loop."""
+"""For so long native code waits for all mirrors of a flush, and with it the event loop."""
 HEAD: Final = struct.Struct("<IIHHII")
 END: Final = b"\xff" * HEAD.size
 JOINED_BYTES_MAX: Final = 64 * 1024

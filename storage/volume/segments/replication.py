@@ -165,9 +165,10 @@ class OpenSegment:
         `take_back` has to follow before anybody waits.
         """
         self._lent = {}
-        if self._quorum not in ((1, 2) if self._home_votes else (2,)) or not self.home.may_block:
-            return None
         needed, now_s = self._quorum - self._home_votes, trio.current_time()
+        is_supported = needed <= 1 if self._home_votes else needed == 2
+        if not (is_supported and self.home.may_block):
+            return None
         usable: list[tuple[_Follower, LineState]] = []
         for one in sorted(self._followers, key=lambda one: -one.sent):
             line = None if self._stragglers.is_straggler(one.copy.site.device, now_s) else one.line

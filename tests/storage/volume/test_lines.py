@@ -4,7 +4,7 @@ import os
 import socket
 import threading
 from collections import Counter
-from contextlib import asynccontextmanager
+from contextlib import ExitStack, asynccontextmanager
 from dataclasses import replace
 
 import pytest
@@ -16,7 +16,17 @@ from atoll.world.direct import DirectDisk
 from atoll.world.real import RealBlockFile, SocketStream
 from native._kernels import lib
 from native.connection import NativeStream
-from native.volume import BLOCK_BYTES, ENTRY_BYTES, Files, Front, LineState, PageMap, Place, Tail
+from native.volume import (
+    BLOCK_BYTES,
+    ENTRY_BYTES,
+    INLINE_SYNC_ENTRIES,
+    Files,
+    Front,
+    LineState,
+    PageMap,
+    Place,
+    Tail,
+)
 from storage.volume import channels
 from storage.volume.errors import FailedError, UnreachableError
 from storage.volume.nbd.client import open_export
@@ -206,6 +216,26 @@ def test_native_code_answers_a_flush_only_after_the_mirrors_did(tmp_path, answer
         served.close()
         expected = (simple_reply(7), (), 1) if answer == "right" else (b"", (7,), 0)
         assert (guest.recv(100), front.take_flushes(), state.synced) == expected
+        assert other.synced == (position != "only")
+
+
+@pytest.mark.parametrize("is_behind", [False, True])
+def test_two_lines_get_an_append_together_and_share_a_deadline(tmp_path, is_behind):
+    index, patience_s = INLINE_SYNC_ENTRIES, 5
+    with ExitStack() as stack, (tmp_path / "log").open("w+b") as log:
+        ends = [stack.enter_context(end) for _ in range(3) for end in socket.socketpair()]
+        served, first_end, second_end = (end.fileno() for end in ends[::2])
+        sent = 0 if is_behind else index
+        first = LineState(first_end, index, index, 1000)
+        second = LineState(second_end, sent, sent, patience_s * 10**6)
+        front = Front(served, has_chunks=False)
+        request = REQUEST.pack(REQUEST_MAGIC, Flag.FUA, Command.WRITE, 7, 0, BLOCK_BYTES)
+        front.put_received(bytearray(request + block(1)))
+        tail = Tail(log.fileno(), LAYOUT.data_offset, 1, Place(1, 0), index, LAYOUT.blocks, 0, True)
+        tail, start_s = replace(tail, line=first, second_line=second), WORLD.clock.monotonic_s()
+        front.serve(PageMap(), BLOCK_BYTES, Files(), tail, 1000)
+        assert WORLD.clock.monotonic_s() - start_s < patience_s
+        assert (front.take_flushes(), first.sent) == ((7,), index + (not is_behind))
 
 
 async def test_a_write_that_outlasts_a_fence_neither_counts_nor_reaches_the_next_copy(
