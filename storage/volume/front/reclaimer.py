@@ -9,6 +9,7 @@ from typing import Final, TypeVar
 
 import trio
 
+from native.volume import BLOCK_BYTES, SEGMENT_BLOCKS_MAX
 from storage.volume.catalog.catalog import Catalog
 from storage.volume.errors import ERRORS, FullError, NoRoomError
 from storage.volume.failures import retried_later
@@ -28,6 +29,8 @@ WALK_SHARE: Final = 1 / 10
 """Of the time, for the walks of a family whose garbage is known to be incomplete."""
 SURVEY_S: Final = 600.0
 """While space is low, the families that other nodes write are walked this often."""
+WORTHWHILE_LIVE_SHARE: Final = 15 / 16
+"""Compacting a fuller segment frees so little that a waiting request closes the logs first."""
 ROUNDS_MAX: Final = 3
 PATIENCE_S: Final = 60.0
 T = TypeVar("T")
@@ -130,6 +133,7 @@ class Reclaimer:
         with suppress(NoRoomError):
             return await work()
         rounds, deadline = 0, trio.current_time() + PATIENCE_S
+        live_share_max = WORTHWHILE_LIVE_SHARE
         with suppress(*ERRORS):  # another node may have granted or ended a reservation
             await self._gauge.accounting.load()
         while True:
@@ -138,22 +142,25 @@ class Reclaimer:
                 return await work()
             except NoRoomError as error:
                 is_late = trio.current_time() > deadline
-                if not (is_late or isinstance(error, FullError)) and await self._free_some():
+                may_compact = not (is_late or isinstance(error, FullError))
+                if may_compact and await self._free_some(live_share_max):
                     rounds = 0
                     continue
                 if is_late or rounds == ROUNDS_MAX:
                     raise NoRoomError(str(error)) from error
             await self.settle(list(self._volumes.values()), walks=rounds == 1)
-            rounds += 1
+            rounds, live_share_max = rounds + 1, 1
 
-    async def _free_some(self) -> bool:
+    async def _free_some(self, live_share_max: float) -> bool:
         """Compact one batch; return whether anybody on this node made progress meanwhile."""
         compactor = self._cleaner.compactor
         before = compactor.cleaned_bytes.total()
         with suppress(*ERRORS):
-            if await compactor.step(1) is not None:
+            if await compactor.step(live_share_max) is not None:
                 return True
-        return compactor.cleaned_bytes.total() > before
+        # The background task may be compacting fuller segments, which must not count either.
+        negligible_bytes = (1 - live_share_max) * SEGMENT_BLOCKS_MAX * BLOCK_BYTES
+        return compactor.cleaned_bytes.total() > before + negligible_bytes
 
     async def settle(self, volumes: Iterable[Volume], *, walks: bool = False) -> None:
         """Close the open segments of some volumes, and find the blocks that they have replaced."""

@@ -96,3 +96,34 @@ async def test_the_trash_counts_as_free_space(autojump_clock, monkeypatch, devic
         before = await copies.free_bytes()
         monkeypatch.setattr(copies.cluster, "trash_bytes", lambda _: trash_bytes)
         assert await copies.free_bytes() == before + devices * trash_bytes
+
+
+@pytest.mark.parametrize(
+    ("live_share", "expected"), [(0.5, ["compact"]), (0.99, ["settle", "compact"])]
+)
+async def test_logs_are_closed_before_nearly_full_segments_are_compacted(
+    autojump_clock, monkeypatch, live_share, expected
+):
+    steps = []
+
+    async def step(live_share_max):
+        compactor.cleaned_bytes["in the background"] += BLOCK_BYTES
+        await trio.sleep(1)
+        if live_share > live_share_max:
+            return None
+        steps.append("compact")
+        return BLOCK_BYTES
+
+    async def settle(*_, **__):
+        steps.append("settle")
+
+    async def write():
+        if "compact" not in steps:
+            raise NoRoomError("full")
+
+    async with nodes() as (node,):
+        compactor, reclaimer = node.volumes.cleaner.compactor, node.volumes.owner.reclaimer
+        monkeypatch.setattr(compactor, "step", step)
+        monkeypatch.setattr(reclaimer, "settle", settle)
+        await reclaimer.with_space(write)
+    assert steps == expected
