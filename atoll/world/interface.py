@@ -181,6 +181,9 @@ class BlockFile(File, Protocol):
     def held_bytes(self) -> int:
         """Return how much room the file takes on the disk."""
 
+    def supports_hard_links(self) -> bool:
+        """Return whether a file that is still unnamed can be linked more than once."""
+
     def descriptor(self) -> int | None:
         """Return the file's descriptor for native code; None if the file is not a real one."""
 

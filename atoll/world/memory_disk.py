@@ -296,6 +296,10 @@ class MemoryBlockFile(MemoryFile):
         """Return the size of the pages that it holds."""
         return self._blocks.room_bytes
 
+    def supports_hard_links(self) -> bool:
+        """Return true."""
+        return True
+
     def descriptor(self) -> int | None:
         """Return none."""
         return None

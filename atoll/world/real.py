@@ -279,6 +279,10 @@ class RealBlockFile(RealFile):
         """Return the room that the file system counts."""
         return os.fstat(self._fd).st_blocks * _STAT_BLOCK_BYTES
 
+    def supports_hard_links(self) -> bool:
+        """Return false without O_TMPFILE: such file systems have no reliable hard links."""
+        return self._hidden is None
+
     def descriptor(self) -> int | None:
         """Return the file descriptor."""
         return self._fd

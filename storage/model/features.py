@@ -108,7 +108,7 @@ BACKUP_FENCING = ReleaseFeature(
 )
 """The node obeys `storage.volume.backup_fence`, and takes an empty list for a reservation."""
 ADOPTED_SEGMENTS = ReleaseFeature(
-    "adopted-segments", "0.5.0", Scope.CLUSTER, "large volume writes that reach each disk once"
+    "adopted-segments", "0.5.0", Scope.CLUSTER, "closing replicated volume segments in place"
 )
 """The node serves `storage.volume.segments.adoption`, and reads version 2 of closed segments."""
 CHANGE_QUEUE = ReleaseFeature("change-queue", "0.5.0", Scope.CLUSTER, "queued ring changes")

@@ -183,7 +183,11 @@ class Upkeep:
             await owner.reclaimer.settle(trimmed)
 
     async def audit(self) -> None:
-        """Close segments early whose copies lack entries. Closing verifies the blocks."""
+        """Close segments early whose copies lack entries.
+
+        This reads no blocks. Closing verifies those that it copies, or a majority of the files
+        that it adopts. The object store's auditor checks the other files later.
+        """
         copies = self._volumes.copies
         audit = Audit(copies.layout, copies.read, self._cluster.copies)
         for volume in list(self._volumes.owner.open.values()):

@@ -5,7 +5,7 @@ It is for replicated containers of the system's account: it applies no quota, en
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -39,11 +39,13 @@ class ExistingPayload(NamedTuple):
         digest: their BLAKE3.
         publish: gets the write id and the description, and does what `PayloadWriter.publish` does.
             It returns the file's checksum for each device that succeeded, the best source first.
+        unverified: the devices that have not checked their bytes. They must be a minority.
     """
 
     size_bytes: int
     digest: bytes
     publish: Callable[[bytes, dict[str, str]], Awaitable[Mapping[int, bytes]]]
+    unverified: Collection[int] = ()
 
 
 async def adopt_object(
@@ -58,17 +60,24 @@ async def adopt_object(
     if container.is_moving or context.placement.erasure(container.policy):
         raise UnavailableError(f"{container.name} is erasure coded, or is changing its policy")
     target, write_id = records.writes.target(container, name), context.clock.now()
+    voters = target.name.voters  # the ring may have changed since the caller chose the devices
+    if sum(number in payload.unverified for number in voters) >= majority(len(voters)):
+        raise UnavailableError(f"too few devices have verified their files of {name}")
     record = _describe(container, name, write_id, payload)
     try:
         checksums = await payload.publish(write_id, describe_payload(target.name.prefix, record))
         locations = await _complete(context.voters.replicas, target.name, record, checksums)
         judge = recorder.of_living(container, condition)
         await recorder.store(target, record, judge, Versioning.OFF, locations=locations)
-    except (OutcomeUnknownError, ExceptionGroup):
+    except Exception as error:  # not if cancelled: the record may have been sent
+        if _is_refusal(error):
+            await Copies(context, target.name, write_id).discard()
         raise
-    except Exception:  # not if cancelled: the record may have been sent
-        await Copies(context, target.name, write_id).discard()
-        raise
+
+
+def _is_refusal(error: Exception) -> bool:
+    """Return whether it is certain that no device has stored the record."""
+    return not isinstance(error, OutcomeUnknownError | ExceptionGroup)
 
 
 async def _complete(

@@ -182,4 +182,5 @@ class Faults:
             range(layout.block_offset(0), layout.block_offset(blocks)),
         )[self._random.randrange(2)]
         if offsets:
-            content.written[offsets[self._random.randrange(len(offsets))]] ^= 1
+            offset = offsets[self._random.randrange(len(offsets))]
+            self._fleet.payloads.flip(machine.site, OPEN / name, offset)

@@ -13,6 +13,7 @@ from blake3 import blake3
 
 from atoll.world import Random
 from atoll.world.memory_disk import MemoryDisk
+from native.volume import BLOCK_BYTES
 from storage.device.payload import PayloadFolder, is_intact
 from storage.proxy.agreement.quorum import majority
 from storage.proxy.objects.adoption import ExistingPayload
@@ -29,7 +30,7 @@ class ModelPayloads:
     """The payload folders of all devices.
 
     Args:
-        counts: what happened how often; this counts adoptions, and learns of bit rot there.
+        counts: what happened how often; this counts adoptions.
 
     Attributes:
         is_enabled: false models erasure coding, or an unfinished upgrade.
@@ -48,6 +49,15 @@ class ModelPayloads:
         self._nursery = nursery
         self._counts = counts
         self._checks: list[Callable[[], object]] = []
+        self._flips: list[tuple[Site, slice, bytearray, bytearray]] = []
+
+    def flip(self, site: Site, path: Path, offset: int) -> None:
+        """Flip a bit of a file. This is the only damage that a payload may have."""
+        data, start = self._disks[site].files[path].written, offset - offset % BLOCK_BYTES
+        block = slice(start, start + BLOCK_BYTES)
+        before = data[block]
+        data[offset] ^= 1
+        self._flips.append((site, block, before, data[block]))
 
     def voters(self, name: str) -> list[Site]:
         """Return the devices that can adopt an object."""
@@ -63,15 +73,22 @@ class ModelPayloads:
         def commit() -> bytes:
             sites = [site for site in self.voters(name) if site.device in checksums]
             images = {site: image for site in sites if (image := self._take(site, write_id))}
-            if len(images) < majority(len(self.voters(name))):
+            quorum = majority(len(self.voters(name)))
+            if len(images) < quorum:
                 raise UnreachableError("too few devices have the payload")
+            intact = []
             for site, image in images.items():
-                data = image[: payload.size_bytes]
-                is_expected = image.endswith(checksums[site.device])
-                if not is_expected or blake3(data).digest() != payload.digest:
+                original = self._without_flips(site, image)
+                digest = blake3(original[: payload.size_bytes]).digest()
+                if digest != payload.digest or not original.endswith(checksums[site.device]):
                     raise ViolationError(f"the record of {name} does not match its payload")
+                if image == original:
+                    intact.append(image)
+            # Any majority may get the record. An only copy can rot after it was verified.
+            if len(images) - len(intact) >= quorum > 1:
+                raise ViolationError(f"the record of {name} may reach only damaged files")
             self._counts["adoption"] += 1
-            return data
+            return [*intact, *images.values()][0][: payload.size_bytes]
 
         return commit
 
@@ -97,9 +114,14 @@ class ModelPayloads:
         self._checks.append(verify)
         return verify()
 
-    def _verify(self, site: Site, read: Callable[[], bytes], checksum: bytes) -> bytes | None:
-        if is_intact(image := read(), checksum):
+    def _verify(self, site: Site, read: Callable[[], bytes], checksum: bytes) -> bytes:
+        if is_intact(self._without_flips(site, image := read()), checksum):
             return image
-        if site.device == 0 and self._counts["rot"]:
-            return None
         raise ViolationError(f"device {site.device} has a payload that is damaged or not durable")
+
+    def _without_flips(self, site: Site, image: bytes) -> bytes:
+        data = bytearray(image)
+        for damaged_site, block, before, after in reversed(self._flips):
+            if damaged_site == site and data[block] == after:
+                data[block] = before
+        return bytes(data)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
@@ -19,11 +18,9 @@ from storage.simulation.patches import Patch, Real
 from storage.simulation.planted import Bug
 from storage.simulation.volumes.faults import Troubles
 from storage.simulation.volumes.groups import KEYS as GROUP_KEYS
-from storage.simulation.volumes.objects import ModelObjects
 from storage.volume.backup_fence import BackupFence
 from storage.volume.backups import CONTAINER
 from storage.volume.catalog.register import Register
-from storage.volume.errors import UnreachableError
 from storage.volume.front.failover import FailoverConnection
 from storage.volume.front.owner import Owner
 from storage.volume.front.volume import Volume
@@ -166,8 +163,7 @@ async def _keep_recycling(real: Real, files: Any, name: str, convert: Any) -> No
 
 
 async def _trust_any_outcome(real: Real, *arguments: Any) -> bool:
-    with suppress(UnreachableError):
-        await real(*arguments)
+    await real(*arguments)
     return True
 
 
@@ -324,7 +320,7 @@ BUGS = {
     ),
     "unrecorded-payload": Bug(
         "a segment's copies are removed although its adoption stored no record",
-        (Patch(ModelObjects, "adopt", _trust_any_outcome), _suffering(loss=0.1)),
+        (Patch(Adoption, "store", _trust_any_outcome), _suffering(loss=0.1)),
         seed=1,
         nodes=3,
     ),

@@ -1,19 +1,22 @@
 """Closes a segment without writing its blocks again: the object store adopts the copies' files.
 
-1. One device verifies every block of its copy, and computes the payload's checksums.
+1. A majority of the voters verifies every block. One of them computes the payload's checksums.
 2. Each device stops recycling its copy, and checks that it has the same entries, all synced.
 3. It replaces the header, zeroes the unused blocks, appends the payload's trailer, and syncs.
 4. It links the file into its payload folder, and syncs again.
 5. The store copies the payload to the voters that lack it, and commits the object's record.
 
 No entry and no written block ever changes, and the file keeps its first name. So after a failure
-at any step it is still a copy of the open segment, which is then closed in the ordinary way.
+at any step it is still a copy of the open segment.
+
+Any majority may get the record, and whoever finds the record removes the open copies. So the
+unverified files must be a minority: then at least one device has both the record and a good file.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from contextlib import closing, suppress
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -38,6 +41,7 @@ from storage.volume.segments.walking import Places
 from storage.volume.waiting import gather
 
 HASH: Final = "copy.hash.1"
+VERIFY: Final = "copy.verify.1"
 PUBLISH: Final = "copy.publish.1"
 """The names of the calls end with their versions."""
 SYNCS_MAX: Final = 128
@@ -54,6 +58,14 @@ class Summary(NamedTuple):
     table_digest: bytes
 
 
+class Plan(NamedTuple):
+    """The copies to adopt, the nearest first, and the last block that they must have."""
+
+    verified: Sequence[Copy]
+    unverified: Sequence[Copy]
+    last_block: int
+
+
 class Adoption:
     """Both ends of an adoption: the node that closes a segment, and those that have its copies."""
 
@@ -62,44 +74,62 @@ class Adoption:
         self._layout = copies.layout
         self._disk = copies.world.disk
         self._objects = copies.cluster.segments
-        copies.cluster.methods |= {HASH: self._hash, PUBLISH: self._publish}
+        copies.cluster.methods |= {
+            HASH: partial(self._verify, hashes=True),
+            VERIFY: partial(self._verify, hashes=False),
+            PUBLISH: self._publish,
+        }
 
-    async def store(self, name: str, listing: Listing, needed: Places, etag: str | None) -> bool:
-        """Try to turn a sealed segment into an object; return whether that is known to be done.
+    def plan(self, name: str, listing: Listing, needed: Places) -> Plan | None:
+        """Choose the copies of a sealed segment to adopt; return None if it should be copied.
 
         Args:
             needed: the sorted locations of its live blocks.
-            etag: that of the object to replace.
         """
         layout = self._layout
         if len(needed) < layout.adopted_share_min * layout.blocks:
-            return False
+            return None
         voters = self._objects.adopters(name)
         copies = [
             copy
             for copy in self._copies.nearest(listing.copies)
             if copy.site in voters and layout.blocks_of(copy.name) == layout.blocks
         ]
-        is_healthy = all(map(self._copies.cluster.is_sound, voters))
-        if not is_healthy or len(copies) < majority(len(voters)):
-            return False
+        quorum = majority(len(voters))
+        if len(copies) < quorum or not all(map(self._copies.cluster.is_sound, voters)):
+            return None
+        return Plan(copies[:quorum], copies[quorum:], Place.of(int(needed[-1])).block)
+
+    async def store(self, name: str, listing: Listing, plan: Plan, etag: str | None) -> bool:
+        """Try to turn a sealed segment into an object; return whether that is known to be done.
+
+        Args:
+            etag: that of the object to replace.
+        """
         try:
-            reply = await self._copies.call(copies[0], HASH, listing.serial, listing.key)
-            if reply.value is None:
-                return False
-            digest, summary = reply.value[0], Summary(*reply.value[1:])
-            if Place.of(int(needed[-1])).block >= summary.blocks:
-                raise FailedError("the nearest copy is incomplete")
-            publish = partial(self._publish_all, copies, summary, bytes(reply.data))
-            payload = ExistingPayload(layout.size_bytes, digest, publish)
+            replies: list[Reply] = []
+            for copy in plan.verified:  # in turn, so that no other reads if the first declines
+                method = VERIFY if replies else HASH
+                replies.append(await self._copies.call(copy, method, listing.serial, listing.key))
+                if replies[-1].value is None:
+                    return False
+            digest, summary = replies[0].value[0], Summary(*replies[0].value[1:])
+            is_same = all(Summary(*reply.value[1:]) == summary for reply in replies)
+            if not is_same or plan.last_block >= summary.blocks:
+                raise FailedError("a copy is incomplete")
+            publish = partial(self._publish_all, plan, summary, bytes(replies[0].data))
+            unverified = [copy.site.device for copy in plan.unverified]
+            payload = ExistingPayload(self._layout.size_bytes, digest, publish, unverified)
             return await self._objects.adopt(name, payload, etag)
         except ERRORS as error:
-            log.info("cannot adopt a segment; will copy it", segment=name, reason=str(error))
+            log.info(
+                "cannot adopt a segment; will copy it if needed", segment=name, reason=str(error)
+            )
             return False
 
     async def _publish_all(
         self,
-        copies: Sequence[Copy],
+        plan: Plan,
         summary: Summary,
         sums: bytes,
         write_id: bytes,
@@ -108,19 +138,29 @@ class Adoption:
         trailer, checksum = trailer_for(sums, self._layout.size_bytes, description)
 
         async def publish(copy: Copy) -> bool:
-            with suppress(*ERRORS):
+            try:
                 await self._copies.call(copy, PUBLISH, write_id, *summary, data=trailer)
-                return True
-            return False
+            except ERRORS as error:
+                log.info(
+                    "cannot adopt a segment's copy", device=copy.site.device, reason=str(error)
+                )
+                return False
+            return True
 
+        copies = [*plan.verified, *plan.unverified]
         results = await gather(publish, copies)
-        if not results[0]:
-            raise FailedError("the verified copy cannot become a payload")
+        if not all(results[: len(plan.verified)]):
+            raise FailedError("a verified copy cannot become a payload")
         pairs = zip(copies, results, strict=True)
         return {copy.site.device: checksum for copy, is_published in pairs if is_published}
 
-    async def _hash(self, _: Buffer, device: int, name: str, serial: int, key: int) -> Reply:
-        """Do step 1; return the digest, the summary and the block table, or None to decline."""
+    async def _verify(
+        self, _: Buffer, device: int, name: str, serial: int, key: int, *, hashes: bool
+    ) -> Reply:
+        """Do step 1; return the digest, the summary and the block table, or None to decline.
+
+        Without `hashes`, only the summary is meaningful.
+        """
         files, layout = self._copies.files(device, name), self._layout
         copy = await files.finished(name)
         if copy is None or copy.syncs > SYNCS_MAX:
@@ -134,7 +174,7 @@ class Adoption:
         hasher = _Hasher(self._disk, files.open / name, prefix, places)
         for offset in range(0, layout.size_bytes, len(hasher.buffer)):
             # In pieces, or a slow disk would be taken for a hanging one.
-            await files.work.read(hasher.add, offset, layout.size_bytes)
+            await files.work.read(hasher.add if hashes else hasher.read, offset, layout.size_bytes)
         summary = Summary(serial, len(places), blake3(table).digest())
         return Reply((hasher.digest.digest(), *summary), bytes(hasher.sums))
 
@@ -187,6 +227,12 @@ class _Hasher:
 
     def add(self, offset: int, size_bytes: int) -> None:
         """Hash the next piece of a payload of this size. Blocks; raises DamagedError."""
+        piece = self.read(offset, size_bytes)
+        self.digest.update(piece)
+        self.sums += block_table(piece)
+
+    def read(self, offset: int, size_bytes: int) -> memoryview:
+        """Like `add`, but only verify the piece, and return it."""
         piece, prefix = self.buffer[: size_bytes - offset], self._prefix[offset:]
         piece[: len(prefix)], rest = prefix, piece[len(prefix) :]
         first = max(0, offset - len(self._prefix)) // BLOCK_BYTES
@@ -197,8 +243,7 @@ class _Hasher:
         if read_bytes < len(data) or count_intact(data, places) < len(places):
             raise DamagedError(f"a block of {self._path.name} is damaged")
         rest[len(data) :] = bytes(len(rest) - len(data))
-        self.digest.update(piece)
-        self.sums += block_table(piece)
+        return piece
 
 
 def _head(layout: Layout, serial: int) -> bytes:

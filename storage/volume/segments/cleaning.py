@@ -14,11 +14,13 @@ from typing import Final
 
 import numpy as np
 import trio
+from numpy.typing import NDArray
 
 from atoll.locks import Locks
 from atoll.log import get_logger
 from native.volume import BLOCK_BYTES, SEGMENT_BLOCKS_MAX, SEGMENT_SHIFT, SUM_BITS
 from storage.volume.catalog.register import Listing, Phase, Register
+from storage.volume.cluster import Found
 from storage.volume.errors import DamagedError, MissingError, UnreachableError
 from storage.volume.segments.adoption import Adoption
 from storage.volume.segments.base import BaseSegment, segments_of
@@ -106,18 +108,18 @@ class Cleaner:
         if not len(places):
             return
         name, reader = object_name(family, listing.number), self._readers.of(family)
-        old = await self._objects.find(name)
-        if old and ClosedHead.parse(await old.read(0, BLOCK_BYTES)).serial >= listing.serial:
-            return
         has = np.zeros(SEGMENT_BLOCKS_MAX, np.bool_)
         has[(places >> np.uint64(SUM_BITS)) % np.uint64(SEGMENT_BLOCKS_MAX)] = True
-        if await self._adoption.store(name, listing, places, old.etag if old else None):
-            layout = self._copies.layout
-            dead = np.flatnonzero(~has[: layout.stored_blocks(layout.size_bytes)]).astype(np.uint64)
-            self.liveness.families[family].garbage.add(
-                dead << np.uint64(SUM_BITS) | np.uint64(first)
-            )
+        old = await self._objects.find(name)
+        if await self._accept_existing(family, listing, has, old):
             return
+        if plan := self._adoption.plan(name, listing, places):
+            if await self._adoption.store(name, listing, plan, old.etag if old else None):
+                self._mark_unused(family, listing, has)
+                return
+            # An attempt that failed may still have committed its record.
+            if await self._accept_existing(family, listing, has, await self._objects.find(name)):
+                return
         async with self._copies.budget.buffer(len(places) * BLOCK_BYTES):
             pieces = [ClosedHead(listing.serial, has).dump()]
             count = min(PIECE_BLOCKS, self.piece_bytes_max() // BLOCK_BYTES)
@@ -135,6 +137,23 @@ class Cleaner:
                 await trio.lowlevel.checkpoint()
             if not await self._objects.put(name, pieces, old.etag if old else None):
                 raise UnreachableError(f"another node closes segment {name}")
+
+    async def _accept_existing(
+        self, family: str, listing: Listing, live: NDArray[np.bool_], stored: Found | None
+    ) -> bool:
+        """Return whether a segment is closed already. If it was adopted, mark its dead blocks."""
+        if stored is None:
+            return False
+        head = ClosedHead.parse(await stored.read(0, BLOCK_BYTES))
+        if head.gap and head.serial == listing.serial:
+            self._mark_unused(family, listing, live)
+        return head.serial >= listing.serial
+
+    def _mark_unused(self, family: str, listing: Listing, live: NDArray[np.bool_]) -> None:
+        """Mark the blocks of an adopted segment that copying would have left out."""
+        layout, first = self._copies.layout, np.uint64(listing.number << SEGMENT_SHIFT)
+        dead = np.flatnonzero(~live[: layout.stored_blocks(layout.size_bytes)]).astype(np.uint64)
+        self.liveness.families[family].garbage.add(dead << np.uint64(SUM_BITS) | first)
 
     async def _is_listed(self, register: Register, listing: Listing) -> bool:
         now = await self._catalog.find(register.ref)

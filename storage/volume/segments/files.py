@@ -206,6 +206,7 @@ class SegmentFiles:
         self._writable: dict[str, Writable] = {}
         self._spares: list[str] = []
         self._own: dict[str, Writable] = {}
+        self._has_hard_links = True
         self._syncs_before = 0
         self._needed_at = -SPARE_S
         self._lock = trio.Lock()
@@ -273,6 +274,7 @@ class SegmentFiles:
         if is_new:
             disk.make_folder(self.root, [self.open.name, self._spare.name])
             file = disk.create_blocks(self.open, size_bytes)
+            self._has_hard_links = file.supports_hard_links()
         else:
             disk.rename(self._spare / self._spares.pop(), path)
             file = disk.open_blocks(path)
@@ -343,6 +345,8 @@ class SegmentFiles:
             return data
 
         with closing(self._disk.open_blocks(self.open / name)) as file:
+            # A longer file has a payload's trailer: it was durable before, and must not change.
+            writes = writes and file.size() <= self._layout.size_bytes
             table = take(self._layout.entry_offset(first), (last - first) * ENTRY_BYTES)
             entries = read_entries(table, key, 1, first)
             is_whole = entries["kind"] != 0
@@ -354,13 +358,14 @@ class SegmentFiles:
         return bytes(is_whole)
 
     async def finished(self, name: str) -> Writable | None:
-        """Return a copy of full size, if this process has finished it and not handed it over."""
-        with trio.move_on_after(FINISH_S_MAX):
-            await (
-                self._own[name].fenced.wait() if name in self._own else trio.lowlevel.checkpoint()
-            )
+        """Return a copy of full size, if this process has finished it and can hand it over."""
+        await trio.lowlevel.checkpoint()
         copy = self._own.get(name)
-        return copy if copy and copy.is_finished else None
+        if copy is None or not self._has_hard_links:
+            return None
+        with trio.move_on_after(FINISH_S_MAX):
+            await copy.fenced.wait()
+        return copy if name in self._own and copy.is_finished else None
 
     async def hand_over(self, name: str, convert: Callable[[BlockFile], None]) -> None:
         """Let a blocking function give a finished copy a second name.
@@ -382,7 +387,7 @@ class SegmentFiles:
         copy = await self.finished(name)
         async with self._lock:
             if copy is None or self._own.pop(name, None) is None:
-                raise FailedError(f"the copy {name} is unfinished, or was handed over already")
+                raise FailedError(f"the copy {name} is unfinished, handed over, or not linkable")
             await self.work.change(open_and_convert)
 
     async def remove(self, name: str) -> None:

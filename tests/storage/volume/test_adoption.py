@@ -1,5 +1,7 @@
 """Full segments become objects without being written again, and no failure of that loses a byte."""
 
+import errno
+import os
 from contextlib import asynccontextmanager, suppress
 from itertools import count
 from pathlib import Path
@@ -7,10 +9,11 @@ from pathlib import Path
 import pytest
 import trio
 
-from atoll.world import DiskError
+from atoll.world import DiskError, real_world
 from storage.simulation.volumes.objects import ModelObjects
 from storage.volume.errors import ERRORS, UnreachableError
 from storage.volume.segments import adoption
+from storage.volume.segments.files import SegmentFiles
 from storage.volume.segments.layout import ClosedHead, Layout
 from tests.storage.volume.volume_rig import A, nodes
 
@@ -70,7 +73,10 @@ async def test_a_walk_does_not_take_the_gap_for_dead_blocks(autojump_clock):
     [
         ([0], LAYOUT.block_offset(BLOCKS - 1), 0),
         ([0], LAYOUT.entry_offset(BLOCKS), 0),
-        ([1], LAYOUT.entry_offset(5), 1),
+        ([1], LAYOUT.block_offset(5), 0),
+        ([2], LAYOUT.block_offset(5), 1),
+        ([1, 2], LAYOUT.block_offset(5), 0),
+        ([2], LAYOUT.entry_offset(5), 1),
         ([1, 2], LAYOUT.entry_offset(5), 0),
     ],
 )
@@ -78,10 +84,82 @@ async def test_a_copy_that_is_found_damaged_is_not_adopted(
     autojump_clock, damaged, offset, expected
 ):
     async with filled() as three:
-        for number in damaged:
-            three[number].flip(offset)
+        copies = three[0].volumes.copies.nearest((await three[0].register()).log[0].copies)
+        for rank in damaged:
+            three[int(copies[rank].site.node)].flip(offset)
         await three[0].close_all()
         assert (adopted(three[0]), await three[0].read()) == (expected, [1] * (BLOCKS + 1))
+
+
+@pytest.mark.parametrize(("rank", "expected"), [(0, 0), (1, 0), (2, 1)])
+async def test_each_verified_copy_must_become_a_payload(autojump_clock, rank, expected):
+    def on_disk(machine, operation, path):
+        if machine.site == copies[rank].site and operation == "link" and "payload" in path.parts:
+            raise DiskError(operation, path, "injected")
+
+    async with filled() as (node, *_):
+        copies = node.volumes.copies.nearest((await node.register()).log[0].copies)
+        node.fleet.on_disk = on_disk
+        await node.close_all()
+        assert adopted(node) == expected
+
+
+async def test_a_file_is_synced_before_and_after_its_link(autojump_clock):
+    """The simulated disk has no link counts, so no power cut reveals a missing second sync."""
+    steps = []
+
+    def on_disk(machine, operation, path):
+        if (path == file or "payload" in path.parts) and operation in ("write", "sync", "link"):
+            steps.append(operation)
+
+    async with filled(1) as (node,):
+        file, node.fleet.on_disk = node.files()[0], on_disk
+        await node.close_all()
+    assert steps[-4:] == ["write", "sync", "link", "sync"]
+
+
+async def test_a_late_recovery_does_not_write_to_a_payload(autojump_clock, monkeypatch):
+    async def adopt(*arguments, real=ModelObjects.adopt):
+        await real(*arguments)
+        node.fleet.on_disk = lambda _, operation, path: steps.append((operation, path))
+        files = node.volumes.copies.files(0, file.name)
+        assert await files.settle(file.name, key, 0, BLOCKS) == (True, b"\1" * BLOCKS)
+        return True
+
+    steps = []
+    monkeypatch.setattr(ModelObjects, "adopt", adopt)
+    async with filled(1) as (node,):
+        file, key = node.files()[0], (await node.register()).log[0].key
+        await node.close_all()
+    assert ("read", file) in steps
+    assert ("write", file) not in steps
+
+
+async def test_a_record_whose_response_was_lost_is_found(autojump_clock, monkeypatch):
+    async def lose_response(*arguments, real=ModelObjects.adopt):
+        await real(*arguments)
+        raise UnreachableError
+
+    monkeypatch.setattr(ModelObjects, "adopt", lose_response)
+    async with filled() as (node, *_):
+        await node.write(A, 3, 2)
+        await node.close_all()
+        debt_bytes = node.volumes.cleaner.debt_bytes((await node.register()).family)
+        assert (adopted(node), debt_bytes) == (1, 4096)
+
+
+@pytest.mark.parametrize("has_tmpfile", [False, True])
+async def test_only_files_that_can_be_linked_are_offered(tmp_path, monkeypatch, has_tmpfile):
+    def open_file(path, flags, *arguments, real=os.open, **options):
+        if flags & os.O_TMPFILE == os.O_TMPFILE and not has_tmpfile:
+            raise OSError(errno.EOPNOTSUPP, "not supported")
+        return real(path, flags, *arguments, **options)
+
+    monkeypatch.setattr(os, "open", open_file)
+    files = SegmentFiles(real_world(), tmp_path, LAYOUT, 0)
+    await files.create("copy", 0, 0)
+    files.fence("copy")
+    assert bool(await files.finished("copy")) == has_tmpfile
 
 
 async def test_files_with_many_syncs_stay_spares(autojump_clock, monkeypatch):

@@ -94,7 +94,7 @@ class Node:
 
     def flip(self, offset: int) -> None:
         """Damage its first copy."""
-        self.machine.disk.files[self.files()[0]].written[offset] ^= 1
+        self.fleet.payloads.flip(self.machine.site, self.files()[0], offset)
 
 
 @asynccontextmanager
