@@ -50,7 +50,7 @@ from storage.proxy.registers.recorder import Recorder
 from storage.proxy.registers.writes import Writes
 from storage.replicator.obsolete import ObsoleteRecords
 from storage.sharder.copier import ShardCopier
-from storage.simulation import repair_bugs
+from storage.simulation import adoptions, repair_bugs
 from storage.simulation.buckets.bugs import PURGE_BY_NAME, SLOW_DELETE_BUCKET, with_workloads
 from storage.simulation.buckets.successors import RecreatedAccounts
 from storage.simulation.cluster import Shape
@@ -70,6 +70,7 @@ from storage.simulation.faults import (
 from storage.simulation.overwrite_bugs import FAILED_OVERWRITES, UNCOUNTED_COPIES
 from storage.simulation.patches import Patch, PlantedError, Real
 from storage.simulation.scenarios import (
+    ADOPTIONS,
     ALONE,
     BURSTS,
     CHANGES,
@@ -463,6 +464,11 @@ BUGS = {
         "a change of metadata supersedes a failed overwrite although no majority has the payload",
         UNCOUNTED_COPIES,
         FAILED_OVERWRITES,
+    ),
+    "hasty-discard": Bug(
+        "an adoption discards its files after an unknown outcome",
+        adoptions.HASTY_DISCARD,
+        (SMALL, ADOPTIONS, OVERWRITES, suffering("commit fails", rate=0.2)),
     ),
     "stale-writer": Bug(
         "a shard takes rows from a writer with an outdated map",

@@ -16,6 +16,7 @@ from atoll.world.simulated import simulated_world
 from storage.model.errors import UnavailableError
 from storage.proxy.store import Store
 from storage.simulation.activity import Activity, RunContext, draws
+from storage.simulation.adoptions import Adoptions
 from storage.simulation.buckets.activity import Buckets
 from storage.simulation.checker import VERSIONED, Checker, ViolationError
 from storage.simulation.cluster import Cluster, Shape, draw_shape
@@ -98,6 +99,7 @@ ACTIVITIES: tuple[type[Activity], ...] = (
     SmallPages,
     WriteShortcuts,
     Priorities,
+    Adoptions,
 )
 """All that a run may have besides its plain clients, machine faults and device operators."""
 

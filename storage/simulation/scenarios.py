@@ -19,6 +19,7 @@ from storage.node.peers import Peers
 from storage.proxy.erasure.repair import Repairs
 from storage.proxy.garbage import OrphanCollector
 from storage.proxy.registers.late_rows import LateRows
+from storage.simulation.adoptions import Adoptions
 from storage.simulation.cluster import DELAYS_S_MAX, Shape
 from storage.simulation.deaths import DEVICE_DIES, RETURNS
 from storage.simulation.faults import FaultInjector
@@ -121,6 +122,7 @@ LATE_CONNECTIONS = delayed(Peers, "run", before_s=5.0)
 """As on a busy machine: a keeper counts copies before it has reached the other nodes."""
 WATCHED_HEALTH = Patch(storage.simulation.run, "draw_activities", lambda *_: [HealthWatch])
 SHORTCUTS = Patch(storage.simulation.run, "draw_activities", lambda *_: [WriteShortcuts])
+ADOPTIONS = Patch(storage.simulation.run, "draw_activities", lambda *_: [Adoptions])
 EMPTIED = suffering("a device is emptied")
 POWER_CUTS = suffering("power goes out at a step", rate=0.002)
 FREQUENT_CHECKPOINTS = Patch(Checkpoints, "prepare", lambda _, checkpoints: checkpoints.make())
