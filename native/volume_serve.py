@@ -224,6 +224,8 @@ class Front:
             front.descriptors, front.files, front.reads = files.table, ffi.NULL, ffi.NULL
         else:
             front.files = files.pointer
+        lines = (_line_fields(tail.line), _line_fields(tail.second_line)) if tail else _NO_LINES
+        front.line, front.second_line = lines
         front.log, front.may_sync = -1, bool(tail and tail.may_sync)
         if tail:
             front.log, front.key, front.data_offset = tail.descriptor, tail.key, tail.data_offset
@@ -234,8 +236,6 @@ class Front:
             if tail.watermark is not None:
                 front.watermark = watermark = ffi.from_buffer(_WORDS, tail.watermark, True)
                 invariant(len(watermark) == 2, "a watermark has two positions")
-        lines = (_line_fields(tail.line), _line_fields(tail.second_line)) if tail else _NO_LINES
-        front.line, front.second_line = lines
         self._tail, self._borrowed = tail, (page_map, files, lines)
 
     def run(self, budget_us: int) -> None:
