@@ -149,6 +149,8 @@ class Reclaimer:
                 if is_late or rounds == ROUNDS_MAX:
                     raise NoRoomError(str(error)) from error
             await self.settle(list(self._volumes.values()), walks=rounds == 1)
+            if live_share_max < 1:  # the fuller segments have not had their time yet
+                deadline = trio.current_time() + PATIENCE_S
             rounds, live_share_max = rounds + 1, 1
 
     async def _free_some(self, live_share_max: float) -> bool:

@@ -116,6 +116,7 @@ async def test_logs_are_closed_before_nearly_full_segments_are_compacted(
 
     async def settle(*_, **__):
         steps.append("settle")
+        await trio.sleep(100)  # which must not use up the time for compaction
 
     async def write():
         if "compact" not in steps:

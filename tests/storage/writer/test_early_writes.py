@@ -9,6 +9,7 @@ from atoll.world import DiskError
 from storage.device.pack_format import scan
 from storage.device.pack_index import read_totals
 from storage.model.mutation import WriteEarly
+from storage.writer.compaction import QUIET_LEVEL
 from storage.writer.early_writes import SLOW_MS, EarlyWriter, LastHint
 from tests.storage.device.test_packs import (
     ROOT,
@@ -50,6 +51,9 @@ def test_no_order_of_hints_entries_and_failures_damages_an_acknowledged_payload(
                 device.accepts(rng.choice((hint(n), hint(n), hint(n + 1), wrong)))
                 if rng.random() < 0.2 and device.accepts(fragment(100 + n)):
                     acknowledged.append((100 + n, fragment(n).fragment.file_name[len(stamp(n)) :]))
+                if rng.random() < 0.2:
+                    with suppress(DiskError):
+                        device.writer.compaction.step(QUIET_LEVEL)
                 if device.accepts(put(n)):
                     acknowledged.append((n, b""))
         hits += device.writer.appender.early_hits
@@ -88,6 +92,14 @@ def test_a_payload_crosses_its_connection_once():
     assert [server.restore(group) for group in sent] == groups
     with pytest.raises(ValueError, match="was not sent"):
         server.restore(sent[3])
+
+
+def test_compaction_frees_a_payload_whose_record_never_came():
+    device = Device()
+    assert all(map(device.accepts, (put(0), hint(1))))
+    device.settle()
+    assert device.has(0)
+    assert sum(len(file.written) for file in device.disk.files.values()) < 2 * SIZE
 
 
 def test_an_unused_payload_is_ordinary_garbage():

@@ -78,7 +78,7 @@ async def test_a_change_applies_to_the_next_write(s3, owner, change):
         await store.update_account("AUTH_test", {ACCOUNT_BYTES: "1"})
     else:
         await store.delete_account("AUTH_test")
-    assert 400 <= await put(user, "a/next") < 500
+    assert await put(user, "a/next") == (404 if change == "account" else 403)
 
 
 async def test_only_a_busy_bucket_makes_its_changes_wait(s3, owner):
