@@ -36,6 +36,15 @@ class DiskTimer:
             self.record(began_s, self._clock.monotonic_s(), has_failed)
             del self._running[key]
 
+    def watch(self, work: Callable[..., T], *arguments: object) -> T:
+        """Like `run`, for work whose duration matters only while it hangs."""
+        key = object()
+        self._running[key] = self._clock.monotonic_s()
+        try:
+            return work(*arguments)
+        finally:
+            del self._running[key]
+
     def record(self, began_s: float, now_s: float, has_failed: bool = False) -> None:
         """Record an operation that has ended."""
         self.meter.record(began_s, now_s)

@@ -18,7 +18,7 @@ from atoll.ticking import note_activity
 from atoll.world import Listener, Stream, World
 from storage.device.timing import DiskTimer
 from storage.model.attachments import attach, image_of
-from storage.model.mutation import GROUP_SIZE_BYTES_MAX, Mutation
+from storage.model.mutation import GROUP_SIZE_BYTES_MAX, Mutation, Outcome
 from storage.model.mutation_wire import pack_outcomes, unpack_group
 from storage.writer.early_writes import LastHint, lone_hint
 from storage.writer.frame import FrameDecoder, FrameError, frame, split_frame
@@ -183,14 +183,14 @@ class DiskService:
         self._blocked_clients.unpark_all()
         groups, began_s = [one.group for one in batch], self._world.clock.monotonic_s()
         self._lone = None
+        is_timed = lone_hint(groups) is None  # an ignored hint would make a slow disk look fast
+        run: Callable[..., list[list[Outcome]]] = self.timer.run if is_timed else self.timer.watch
         if self._is_quick:
-            answers = self.timer.run(self._writer.apply, groups)
+            answers = run(self._writer.apply, groups)
         else:
             with trio.CancelScope(shield=True):  # the disk cannot be interrupted
-                answers = await self._world.threads.run_apart(
-                    self.timer.run, self._writer.apply, groups
-                )
-        if lone_hint(groups) is None:  # an ignored hint would make a slow disk look fast
+                answers = await self._world.threads.run_apart(run, self._writer.apply, groups)
+        if is_timed:
             spent_s = self._world.clock.monotonic_s() - began_s
             limit_s = self._quick_s * (1 + len(groups) // QUICK_GROUPS)
             self._is_quick = spent_s < min(limit_s, QUICK_BATCH_S_MAX)

@@ -64,17 +64,22 @@ async def test_all_clients_resume_after_the_queue_was_full(nursery, autojump_clo
 
 
 async def test_an_ignored_hint_does_not_make_a_slow_disk_look_fast(nursery, autojump_clock):
-    async def run_apart(_timed, _apply, batch):
+    async def run_apart(timed, function, batch):
         in_threads.extend(batch)
         await trio.sleep(0 if batch == [hint] else 1)
+        return timed(function, batch)
+
+    def apply(_):
+        assert service.timer.running_s()  # a hang would be noticed
         return [[ACCEPTED]]
 
     hint, commit, in_threads = [WriteEarly(b"name", b"payload")], [ClearDue(b"key")], []
     world = replace(simulated_world(1), threads=SimpleNamespace(run_apart=run_apart))
-    service = DiskService(SimpleNamespace(apply=lambda _: [[ACCEPTED]]), world, QUICK_COMMIT_S)
+    service = DiskService(SimpleNamespace(apply=apply), world, QUICK_COMMIT_S)
     nursery.start_soon(service.serve, await world.network.listen(ADDRESS), trio.Event())
     client = DiskClient(world, ADDRESS)
     nursery.start_soon(client.run)
     for group in (commit, hint, commit):
         await client.commit(group, 5.0)
     assert in_threads == [commit, hint, commit]
+    assert service.timer.totals()[0] == 2
