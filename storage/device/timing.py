@@ -36,12 +36,12 @@ class DiskTimer:
             self.record(began_s, self._clock.monotonic_s(), has_failed)
             del self._running[key]
 
-    def watch(self, work: Callable[..., T], *arguments: object) -> T:
+    def watch(self, call: Callable[..., T], *arguments: object) -> T:
         """Like `run`, for work whose duration matters only while it hangs."""
         key = object()
         self._running[key] = self._clock.monotonic_s()
         try:
-            return work(*arguments)
+            return call(*arguments)
         finally:
             del self._running[key]
 
