@@ -56,14 +56,15 @@ async def test_to_delete_nothing_leaves_a_mark(swift: Swift, owner: Client) -> N
 
 async def test_new_objects_get_the_retention_of_the_bucket(swift: Swift, owner: Client) -> None:
     await marks(swift, object_lock="Enabled", object_lock_default="COMPLIANCE 1 Days")
+    before_s = swift.memory.world.clock.wall_ns() // 10**9
     await owner("PUT", "c", "a", body=b"1")
     record = await swift.memory.store.container("AUTH_test", "c")
     assert record is not None
     found = await swift.memory.store.object(record, "a")
     assert found is not None
-    now_s = swift.memory.world.clock.wall_ns() / 1e9
+    after_s = swift.memory.world.clock.wall_ns() // 10**9
     assert found.system[MODE] == "COMPLIANCE"
-    assert abs(int(found.system[UNTIL]) - now_s - 86400) <= 1
+    assert before_s <= int(found.system[UNTIL]) - 86400 <= after_s
 
 
 async def test_switching_versions_on_and_off_is_one_state_for_both_doors(
