@@ -138,4 +138,4 @@ async def write_payload(
     return location.checksum
 
 
-HASTY_DISCARD = (Patch(adoption, "_is_refusal", lambda *_: True),)
+HASTY_DISCARD = (Patch(adoption, "is_refusal", lambda *_: True),)

@@ -6,13 +6,10 @@ It is for replicated containers of the system's account: it applies no quota, en
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Mapping
-from contextlib import suppress
 from typing import NamedTuple
 
-import trio
-
 from storage.model.container import ContainerRecord
-from storage.model.errors import OutcomeUnknownError, UnavailableError
+from storage.model.errors import UnavailableError
 from storage.model.object import (
     RECORD_VERSION,
     Location,
@@ -25,9 +22,7 @@ from storage.model.timestamp import ZERO, Timestamp
 from storage.proxy.agreement.name import Name
 from storage.proxy.agreement.quorum import majority
 from storage.proxy.engine import Condition, Versioning
-from storage.proxy.payloads.copies import CATCH_UP_S_MAX, Copies
-from storage.proxy.payloads.copying import copy_payload
-from storage.proxy.payloads.fanout import FAILURES
+from storage.proxy.payloads.copies import Copies, add_copies, is_refusal
 from storage.proxy.registers.records import Records
 from storage.replica.interface import Replica
 
@@ -70,14 +65,9 @@ async def adopt_object(
         judge = recorder.of_living(container, condition)
         await recorder.store(target, record, judge, Versioning.OFF, locations=locations)
     except Exception as error:  # not if cancelled: the record may have been sent
-        if _is_refusal(error):
+        if is_refusal(error):
             await Copies(context, target.name, write_id).discard()
         raise
-
-
-def _is_refusal(error: Exception) -> bool:
-    """Return whether it is certain that no device has stored the record."""
-    return not isinstance(error, OutcomeUnknownError | ExceptionGroup)
 
 
 async def _complete(
@@ -95,15 +85,9 @@ async def _complete(
     }
     if len(locations) < majority(len(name.voters)):
         raise UnavailableError(f"only {len(locations)} devices have a file of {record.name}")
-    first = next(iter(locations))
-    stored, source = record._replace(location=locations[first]), replicas[first]
-    lacking = {number: replicas[number] for number in voters if number not in locations}
-    for number, replica in lacking.items():
-        with suppress(*FAILURES), trio.move_on_after(CATCH_UP_S_MAX):  # replication will retry
-            location = await copy_payload(name.prefix, stored, source, replica)
-            if location is None:
-                raise UnavailableError(f"device {first} has no intact file of {record.name}")
-            locations[number] = location
+    source = replicas[next(iter(locations))]
+    targets = [replicas[number] for number in voters if number not in locations]
+    await add_copies(name, record, source, targets, locations, len(voters))  # replication retries
     return locations
 
 

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 from atoll.cohort import keep_step
 from atoll.world import wall_s
 from storage.model.container import ContainerRecord, Stage
-from storage.model.errors import EtagMismatchError, OutcomeUnknownError, UnavailableError
+from storage.model.errors import EtagMismatchError, UnavailableError
 from storage.model.object import (
     FRAGMENTS,
     LINEAGE,
@@ -41,7 +41,7 @@ from storage.proxy.objects.grafts import Graft, Grafts
 from storage.proxy.objects.policy_migration import NameMigration
 from storage.proxy.objects.stored import StoredPayloads
 from storage.proxy.objects.tier_objects import TierObjects
-from storage.proxy.payloads.copies import Spread
+from storage.proxy.payloads.copies import Spread, is_refusal
 from storage.proxy.payloads.encryption import StoreEncryption
 from storage.proxy.payloads.upload import Intake
 from storage.proxy.quotas.quotas import Charge, Quotas
@@ -241,10 +241,9 @@ class Puts:
             return await self._recorder.store(
                 target, record, judge, new.versioned, locations=locations, payload=image
             )
-        except (OutcomeUnknownError, ExceptionGroup):
-            raise
-        except Exception:  # not if cancelled: the record may have been sent
-            await files.discard()
+        except Exception as error:  # not if cancelled: the record may have been sent
+            if is_refusal(error):
+                await files.discard()
             raise
 
     def _require_recent(self, record: ObjectRecord) -> None:

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple, Protocol
 
 import trio
 from blake3 import blake3
 
+from storage.model.errors import OutcomeUnknownError, UnavailableError
 from storage.model.mutation import DiscardPayload
 from storage.model.object import Location, ObjectRecord, describe_payload
 from storage.proxy.agreement.context import EngineContext
@@ -115,23 +116,12 @@ class Copies:
 
     async def _catch_up(self, record: ObjectRecord, locations: dict[int, Location]) -> None:
         """Copy a published file to slow devices that were left out, until a majority has it."""
-        name, replicas, source = self._name, self._voters.replicas, min(locations)
-        stored = record._replace(location=locations[source], payload_digest=self._digest.digest())
-        failures: list[Exception] = []
-        with trio.move_on_after(CATCH_UP_S_MAX):
-            for number in self._uploads.left_out:
-                try:
-                    copy = await copy_payload(
-                        name.prefix, stored, replicas[source], replicas[number]
-                    )
-                except FAILURES as error:
-                    failures.append(error)
-                    continue
-                if copy is not None:
-                    locations[number] = copy
-                if len(locations) >= majority(len(name.voters)):
-                    return
-        raise too_few(failures)
+        replicas, needed = self._voters.replicas, majority(len(self._name.voters))
+        stored = record._replace(payload_digest=self._digest.digest())
+        source, targets = replicas[min(locations)], [replicas[n] for n in self._uploads.left_out]
+        failures = await add_copies(self._name, stored, source, targets, locations, needed)
+        if len(locations) < needed:
+            raise too_few(failures)
 
     async def discard(self) -> None:
         """Remove the files."""
@@ -143,3 +133,40 @@ class Copies:
     def abandon(self) -> None:
         """Discard the files that are not published yet."""
         self._uploads.abandon()
+
+
+async def add_copies(
+    name: Name,
+    record: ObjectRecord,
+    source: Replica,
+    targets: Sequence[Replica],
+    locations: dict[int, Location],
+    count: int,
+) -> list[Exception]:
+    """Copy a published file until `locations` has `count` entries; return the devices' failures.
+
+    It gives up after `CATCH_UP_S_MAX`. On cancel: some targets may have the file.
+
+    Raises:
+        UnavailableError: the source's file is lost or damaged.
+    """
+    stored = record._replace(location=locations[source.number])
+    failures: list[Exception] = []
+    with trio.move_on_after(CATCH_UP_S_MAX):
+        for target in targets:
+            if len(locations) >= count:
+                break
+            try:
+                location = await copy_payload(name.prefix, stored, source, target)
+            except FAILURES as error:
+                failures.append(error)
+                continue
+            if location is None:
+                raise UnavailableError(f"device {source.number} has lost the file of {record.name}")
+            locations[target.number] = location
+    return failures
+
+
+def is_refusal(error: Exception) -> bool:
+    """Return whether an error proves that no device has the record, so that its files may go."""
+    return not isinstance(error, (OutcomeUnknownError, ExceptionGroup))
