@@ -111,6 +111,24 @@ def test_long_responses_pass_a_full_socket(tmp_path, folder):
             assert near.recv(len(expected), socket.MSG_WAITALL) == expected
 
 
+def test_a_long_read_that_fails_does_not_end_the_channel(tmp_path):
+    """A folder stands in for a file with a bad sector: it has a size, but no read succeeds."""
+    (unreadable := tmp_path / "payload/a").mkdir(parents=True)
+    (tmp_path / "open").mkdir()
+    (tmp_path / "open/a").write_bytes(b"012345")
+    for number in range(4000):
+        if unreadable.stat().st_size < 2**16:
+            (unreadable / f"{number:0250}").touch()
+    requests = REQUEST + struct.pack("<QII", 0, 2**16, 9) + b"payload/a" + REQUEST
+    near, far = socket.socketpair()
+    channel = blocks.ServedChannel(NativeStream(SocketStream(far)))
+    with near, far, ThreadPoolExecutor() as threads, closing(channel):
+        threads.submit(channel.serve, tmp_path, 60)
+        near.sendall(requests)
+        for expected in (b"\3\0\0\0" + b"234", b"\0\0\0\0", b"\3\0\0\0" + b"234"):
+            assert near.recv(len(expected), socket.MSG_WAITALL) == expected
+
+
 def with_checksum_of_zeroes():
     """Adding the polynomial to a message does not change its CRC."""
     data = (0x82F63B78 << 1 | 1).to_bytes(BLOCK_BYTES, "little")

@@ -8,7 +8,7 @@
 #include <limits.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
+#include <sys/sendfile.h>
 #include <unistd.h>
 
 #include "block/direct.h"
@@ -28,6 +28,7 @@ struct server {
     struct connection *connection;
     int64_t idle_us, opened_us;
     struct block_descriptor descriptors[DESCRIPTORS];
+    int sink; /* /dev/null; see load_file */
     char path[PATH_MAX], *name;
     size_t answered, started, received; /* positions in `in` */
     size_t in_flight, oldest, out_length;
@@ -110,7 +111,14 @@ static int send_responses(struct server *server)
     return send_data(server, server->out, length);
 }
 
-/* The header is sent already, so a disk error ends the channel. The client verifies what it gets. */
+/* Waits until a request's data is in the page cache, without copying it. Returns whether it is. */
+static int load_file(struct server *server, const struct block_request *request)
+{
+    off_t offset = (off_t)request->offset;
+    return sendfile(server->sink, open_file(server), &offset, request->length) == (ssize_t)request->length;
+}
+
+/* The header is sent already, so an error ends the channel. That is why load_file comes first. */
 static int send_file(struct server *server, const struct block_request *request)
 {
     for (size_t at = 0; at < request->length;) {
@@ -182,21 +190,19 @@ static void put_header(struct server *server, uint32_t length)
 /* An open segment's file may be recycled for another volume while a socket still holds its pages. */
 static int can_send_file(struct server *server, const struct block_request *request)
 {
-    struct stat status;
-    return request->length >= LONG_BYTES && !connection_tls_version(server->connection) &&
-           !is_open_segment(server) && !fstat(open_file(server), &status) &&
-           request->offset + request->length <= (uint64_t)status.st_size;
+    return request->length >= LONG_BYTES && !connection_tls_version(server->connection) && !is_open_segment(server);
 }
 
 /* Returns 1 if it is answered, 0 if that would keep finished responses waiting, and -1 on failure. */
 static int answer_oldest(struct server *server, const struct block_request *request)
 {
     int is_direct = server->is_direct[server->oldest % IN_FLIGHT_MAX];
-    if (is_direct && server->out_length && !direct_is_ready(server->direct))
+    int is_file = !is_direct && can_send_file(server, request);
+    if (server->out_length && (is_direct ? !direct_is_ready(server->direct) : is_file))
         return 0;
     const uint8_t *data = is_direct ? direct_take(server->direct) : NULL;
     uint32_t length = request->length;
-    if (is_direct ? data && length >= LONG_BYTES : can_send_file(server, request)) {
+    if (is_file ? load_file(server, request) : data && length >= LONG_BYTES) {
         put_header(server, length);
         if (send_responses(server))
             return -1;
@@ -241,11 +247,14 @@ void block_serve(struct connection *connection, const char *folder, int idle_s)
         return;
     server->connection = connection;
     server->idle_us = (int64_t)idle_s * SECOND_US;
+    server->sink = open("/dev/null", O_WRONLY | O_CLOEXEC); /* without it, responses are copied */
     server->name = stpcpy(stpcpy(server->path, folder), "/");
     while (!send_responses(server) && !receive_requests(server) && !start_reads(server) && !finish_reads(server))
         close_old_files(server);
     block_close_all(server->descriptors, DESCRIPTORS);
     if (server->direct)
         direct_free(server->direct);
+    if (server->sink >= 0)
+        close(server->sink);
     free(server);
 }
