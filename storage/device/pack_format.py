@@ -9,6 +9,8 @@ a sequence of entries. Version 1 of an entry, with little-endian integers:
     name       that of the payload file which the entry replaces
     note       for a deferred fragment, the msgpack of its index entry; otherwise empty
     image      the bytes of a payload file; see `storage.device.payload`
+
+An early write that no entry has used keeps a placeholder header, whose name and checksum are zeros.
 """
 
 from __future__ import annotations
@@ -64,6 +66,11 @@ class Entry(NamedTuple):
     name: bytes
     note: bytes
     place: PackLocation
+
+    @property
+    def is_placeholder(self) -> bool:
+        """Whether it only covers an unused early write, which was never stored."""
+        return not any(self.name) and not any(self.place.checksum)
 
 
 def encode_header(entry: Entry) -> bytes:

@@ -55,10 +55,11 @@ def find_candidates(view: Snapshot, payloads: PayloadFolder) -> Iterator[Change]
     for pack_id in packs:
         indexed_bytes = read_state(view, pack_id).size_bytes
         start = indexed_bytes if _is_accounted_for(view, pack_id) else 0
-        for name, deferred, place in _intact_entries(payloads, pack_id, start):
-            yield _candidate(name, place)
-            if deferred and place.offset > indexed_bytes:
-                fragment = Fragment(*msgpack.unpackb(deferred))
+        for entry in _intact_entries(payloads, pack_id, start):
+            if not entry.is_placeholder:
+                yield _candidate(entry.name, entry.place)
+            if entry.note and entry.place.offset > indexed_bytes:
+                fragment = Fragment(*msgpack.unpackb(entry.note))
                 yield FRAGMENTS, fragment.key, encode_fragment(fragment)
 
 
@@ -76,12 +77,13 @@ def _is_accounted_for(view: Snapshot, pack_id: bytes) -> bool:
 
 
 def _intact_entries(payloads: PayloadFolder, pack_id: bytes, start: int) -> Iterator[Entry]:
+    """Yield the entries whose images are intact, and the placeholders."""
     with closing(payloads.disk.open(payloads.pack_path(pack_id))) as file:
         while start < file.size():
             try:
                 for entry in scan(file, pack_id, start, resync=True):
                     start = entry.place.end
-                    if _read(payloads, entry.place) is not None:
+                    if entry.is_placeholder or _read(payloads, entry.place) is not None:
                         yield entry
                 return
             except UnreadableError:

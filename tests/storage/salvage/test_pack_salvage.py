@@ -142,3 +142,18 @@ def test_without_an_index_the_payloads_are_extracted_from_the_packs(device, plac
     assert extracted(device) == {name: BODIES[name] for name in list(BODIES)[1:]}
     assert BODIES["name-0"] in (device.root / f"salvage/1/payloads/{first.name}.pack").read_bytes()
     assert (device.failure(), device.payloads.list_packs()) == (None, [])
+
+
+@pytest.mark.parametrize("is_last", [False, True])
+def test_an_unused_early_write_leaves_no_remains(device, is_last):
+    image, checksum = build_image(b"stored", {"name": "extra"})
+    with closing(PackAppender(device.payloads, b"salt")) as appender:
+        appender.append(b"first name 1", image, 6, checksum)
+        appender.sync()
+        appender.write_early(b"never stored", b"early" * 100)
+        if not is_last:
+            appender.append(b"later name 2", image, 6, checksum)
+    shutil.rmtree(device.root / "index")
+    assert run(device, "--lost-index").exit_code == 3
+    assert extracted(device) == BODIES | {"extra": b"stored"}
+    assert not list(device.root.glob("salvage/1/payloads/*.pack"))
