@@ -7,6 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 import trio
+from trio.testing import wait_all_tasks_blocked
 
 from atoll.concurrency import gather
 from atoll.world import real_world
@@ -169,6 +170,23 @@ async def test_concurrent_reads_wait_for_one_relocation(tmp_path, monkeypatch):
         blocks = await gather(lambda address: reader.read(page_map, address, 1), range(8))
         assert b"".join(blocks) == DATA[: 8 * BLOCK_BYTES]
         assert rig.calls["store"] == 0
+
+
+async def test_a_read_does_not_wait_for_a_search_that_hangs(autojump_clock):
+    async def hang(_devices):
+        await trio.sleep_forever()
+
+    async with nodes() as (node,), trio.open_nursery() as nursery:
+        await write_closed(node)
+        await node.read(await node.attach())
+        reader = node.volumes.readers.of((await node.register()).family)
+        number, source = next(iter(reader._sources.items()))
+        source.locate, source.located_at = hang, source.located_at - reading.RETRY_S
+        nursery.start_soon(reader.relocate, number)
+        await wait_all_tasks_blocked()
+        with trio.fail_after(2 * reading.SEARCH_WAIT_S_MAX):
+            assert not await reader.relocate(number)
+        nursery.cancel_scope.cancel()
 
 
 @pytest.mark.slow
