@@ -12,6 +12,7 @@ import storage.volume.front.owner
 import storage.volume.front.recovery
 import storage.volume.front.service
 import storage.volume.increments.chunks
+import storage.volume.segments.adoption
 from atoll.world.simulated import MemoryDisk
 from native.volume import BLOCK_BYTES
 from storage.simulation.patches import Patch, Real
@@ -151,6 +152,10 @@ def _link_first(real: Real, *arguments: Any) -> None:
     real(*arguments)
 
 
+def _believe_blocks(real: Real, data: Any, places: Any) -> int:
+    return len(places)
+
+
 def _keep_old_blocks(real: Real, adoption: Any, summary: Any, *more: Any) -> None:
     real(adoption, summary._replace(blocks=adoption._layout.blocks), *more)
 
@@ -165,6 +170,16 @@ async def _keep_recycling(real: Real, files: Any, name: str, convert: Any) -> No
 async def _trust_any_outcome(real: Real, *arguments: Any) -> bool:
     await real(*arguments)
     return True
+
+
+def _lend_one_line(real: Real, segment: Any) -> Any:
+    return (lines := real(segment)) and lines[:1]
+
+
+def _count_late_mirrors(real: Real, segment: Any, syncs: Any) -> None:
+    for mirror, line in segment._lent.items():
+        mirror.synced = line.sent
+    real(segment, syncs)
 
 
 def _suffering(**troubles: float) -> Patch:
@@ -313,6 +328,15 @@ BUGS = {
         (Patch(Adoption, "_convert", _keep_old_blocks), _suffering()),
         seed=1,
     ),
+    "unverified-payload": Bug(
+        "a segment is adopted although a disk has damaged one of its blocks",
+        (
+            Patch(storage.volume.segments.adoption, "count_intact", _believe_blocks),
+            _suffering(rot=0.05),
+        ),
+        seed=1,
+        nodes=3,
+    ),
     "recycled-payload": Bug(
         "the file of an adopted segment is reused for a new one",
         (Patch(SegmentFiles, "hand_over", _keep_recycling), _suffering()),
@@ -323,6 +347,18 @@ BUGS = {
         (Patch(Adoption, "store", _trust_any_outcome), _suffering(loss=0.1)),
         seed=1,
         nodes=3,
+    ),
+    "one-line": Bug(
+        "a node without a copy answers a flush natively after one mirror has synced",
+        (Patch(OpenSegment, "lend", _lend_one_line), _suffering()),
+        seed=1006,
+        nodes=4,
+    ),
+    "late-mirror": Bug(
+        "a mirror that native code has stopped waiting for counts as synced",
+        (Patch(OpenSegment, "take_back", _count_late_mirrors), _suffering()),
+        seed=1001,
+        nodes=4,
     ),
     "swapped-blocks": Bug(
         "the first two blocks of a write are stored in each other's place",

@@ -20,6 +20,7 @@ from storage.simulation.volumes.faults import OPEN, Faults, draw_troubles
 from storage.simulation.volumes.groups import GroupOperator
 from storage.simulation.volumes.guests import SECTORS_OF_A_BLOCK, Guest, LostError, Server, Stage
 from storage.simulation.volumes.history import SECTOR_BYTES, filled
+from storage.simulation.volumes.lines import ModelLines
 from storage.simulation.volumes.machine import COPIES, LAYOUT, Fleet, Machine
 from storage.simulation.volumes.operators import Copier, Mover
 from storage.volume.catalog.register import Copy, Phase
@@ -36,6 +37,8 @@ SHORT_BLOCKS = 6
 """With odd seeds, logs begin with segments of this capacity."""
 ADOPTED_SHARE_MIN = 0.1
 """Guests overwrite so much that hardly any segment would be adopted otherwise."""
+LINES_SEED_MIN = 1000
+"""From this seed on, half of the runs have native flushes. Planted bugs rely on lower seeds."""
 DISK_SEGMENTS = (24, 400, 400)
 RUN_S_MAX = 3600.0
 SETTLING_S = 10.0
@@ -105,6 +108,8 @@ async def _run(report: VolumesReport, steps: int, nodes: int, nursery: trio.Nurs
     fleet.payloads.is_enabled = report.seed % 4 in (1, 2)  # with both layouts
     fleet.machines[-1].is_leaving = nodes > COPIES and world.random.random() < 0.5
     report.faults = fleet.counts
+    if report.seed >= LINES_SEED_MIN and world.random.random() < 0.5:
+        nursery.start_soon(ModelLines(fleet).run)
 
     def on_power_cut(machine: Machine) -> None:
         for server in servers:

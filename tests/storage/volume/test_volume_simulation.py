@@ -31,6 +31,15 @@ def test_every_promise_is_kept(seed: int) -> None:
     check(seed)
 
 
+@pytest.mark.slow
+def test_promises_are_kept_with_native_flushes() -> None:
+    bug = BUGS["one-line"]
+    report = simulate_volumes(bug.seed, STEPS, bug.nodes)
+    assert not report.violation
+    assert report.faults["native flush on 1 lines"]
+    assert report.faults["native flush on 2 lines"]
+
+
 @pytest.mark.long
 def test_promises_are_kept_by_fresh_seeds() -> None:
     first = random.SystemRandom().randrange(SEEDS_MAX)
@@ -45,7 +54,7 @@ def test_one_seed_one_run() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", BUGS)
-@pytest.mark.sample(name=["unsynced-name", "forgotten-clone", "no-lease"])
+@pytest.mark.sample(name=["unsynced-name", "forgotten-clone", "no-lease", "one-line"])
 def test_planted_bugs_are_found(name: str) -> None:
     with BUGS[name].planted():
         first = BUGS[name].seed
