@@ -69,6 +69,7 @@ from storage.simulation.faults import (
 )
 from storage.simulation.overwrite_bugs import FAILED_OVERWRITES, UNCOUNTED_COPIES
 from storage.simulation.patches import Patch, PlantedError, Real
+from storage.simulation.priorities import REVERSED_GROUPS
 from storage.simulation.scenarios import (
     ADOPTIONS,
     ALONE,
@@ -93,6 +94,7 @@ from storage.simulation.scenarios import (
     OVERWRITES,
     PAIRED,
     POWER_CUTS,
+    PRIORITIES,
     RACES,
     REVIVALS,
     SHARDED,
@@ -318,6 +320,9 @@ BUGS = {
         "an entry relies on an early write whose sync has failed",
         IGNORED_EARLY_FAILURE,
         (ALONE, SHORTCUTS, CHURN, suffering(FAILED_SYNC, rate=0.3)),
+    ),
+    "reversed-groups": Bug(
+        "groups with priority overtake each other", REVERSED_GROUPS, PRIORITIES, has_extras=True
     ),
     "unsynced-move": Bug(
         "compaction does not sync its copies",

@@ -1,19 +1,26 @@
-"""Gives random requests priority, so that their calls and commits overtake those of others."""
+"""Gives random requests priority, so that their calls and commits overtake those of others.
+
+Records have timestamps, so the other checks rarely notice groups in the wrong order. What depends
+on the order is the withdrawal of a notification, which is not simulated, and an early write, whose
+failure is only an error. So this activity also checks the order itself.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from functools import partial
-from itertools import count
+from itertools import count, takewhile
 from typing import Any
 
 import trio
 
-from atoll.fairness.priority import prioritized, request_priority
+from atoll.fairness.priority import Overtaking, prioritized, request_priority
 from storage.proxy.agreement.commits import Commits
 from storage.simulation.activity import Activity, RunContext
+from storage.simulation.checker import ViolationError
 from storage.simulation.patches import Patch, Real
 from storage.simulation.process import Process
+from storage.writer.client import CommitResult, DiskClient
 
 SHARE = 0.2
 SEED_MIN = 1000
@@ -45,10 +52,31 @@ class Priorities(Activity):
                 priority.is_active = False
             return real(*arguments)
 
-        with Patch(Process, "ask", ask).applied(), Patch(Commits, "write", write).applied():
+        with (
+            Patch(Process, "ask", ask).applied(),
+            Patch(Commits, "write", write).applied(),
+            Patch(DiskClient, "_end", _check_order).applied(),
+        ):
             await trio.sleep_forever()
 
 
 async def _run_prioritized(request: Callable[[], Awaitable[Any]]) -> Any:
     with prioritized():
         return await request()
+
+
+def _check_order(real: Real, client: DiskClient, number: int, result: CommitResult) -> None:
+    """Only a group with priority, whose number is negative, may overtake, and only one without."""
+    if isinstance(result, list) and number in client._calls:
+        for earlier in takewhile(lambda other: other != number, client._calls):
+            if earlier < 0 or number > 0:
+                raise ViolationError(f"group {number} was committed before group {earlier}")
+    real(client, number, result)
+
+
+def _insert_in_front(real: Real, overtaking: Overtaking, *arguments: Any) -> None:
+    overtaking.fixed = 0
+    real(overtaking, *arguments)
+
+
+REVERSED_GROUPS = (Patch(Overtaking, "insert", _insert_in_front),)

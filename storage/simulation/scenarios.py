@@ -26,8 +26,10 @@ from storage.simulation.faults import FaultInjector
 from storage.simulation.health_watch import HealthWatch
 from storage.simulation.network import Internet
 from storage.simulation.patches import Patch, Real
+from storage.simulation.priorities import Priorities
 from storage.simulation.workload import PAUSES_S_MAX, Mixture
 from storage.simulation.write_shortcuts import WriteShortcuts
+from storage.writer.service import DiskService
 
 
 def _drawn(is_wanted: Callable[[Mixture, Shape], bool]) -> Patch:
@@ -122,6 +124,14 @@ LATE_CONNECTIONS = delayed(Peers, "run", before_s=5.0)
 """As on a busy machine: a keeper counts copies before it has reached the other nodes."""
 WATCHED_HEALTH = Patch(storage.simulation.run, "draw_activities", lambda *_: [HealthWatch])
 SHORTCUTS = Patch(storage.simulation.run, "draw_activities", lambda *_: [WriteShortcuts])
+PRIORITIES = (
+    ALONE,
+    BURSTS,
+    delayed(DiskService, "_commit", before_s=0.05),
+    suffering(),
+    Patch(storage.simulation.run, "draw_activities", lambda *_: [Priorities]),
+)
+"""Groups queue up in a slow disk process, and half of them have priority."""
 ADOPTIONS = Patch(storage.simulation.run, "draw_activities", lambda *_: [Adoptions])
 EMPTIED = suffering("a device is emptied")
 POWER_CUTS = suffering("power goes out at a step", rate=0.002)
