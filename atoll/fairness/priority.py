@@ -13,9 +13,12 @@ from typing import Final, TypeVar
 
 import trio
 
+from atoll.branch import Branch
 from atoll.fairness.shares import NO_TENANT, URGENT, URGENT_IN_ROW_MAX, Shares
 
 T = TypeVar("T")
+
+_OVERTOOK: Final = Branch("priority: a group overtook others")
 
 
 class Priority:
@@ -81,6 +84,8 @@ class Overtaking:
             next(starts, None)
         self._in_row += 1
         self.fixed = next(starts, len(queue))
+        if self.fixed < len(queue):
+            _OVERTOOK.reached()
         for entry in entries:
             queue.insert(self.fixed, entry)
             self.fixed += 1

@@ -7,6 +7,7 @@ from functools import partial
 import pytest
 
 from storage.placement.node_file import rpc_address
+from tests.model_checker.branches import check_branch, log_branch
 from tests.model_checker.cluster import Cluster
 from tests.model_checker.faults import (
     change_rings,
@@ -17,6 +18,7 @@ from tests.model_checker.faults import (
     schedule,
     slow_down_node,
 )
+from tests.model_checker.flood import flood
 from tests.model_checker.model import Violation
 from tests.model_checker.run import Run
 
@@ -91,10 +93,28 @@ def test_native_reads(tmp_path):
 def test_early_writes(tmp_path, monkeypatch):
     """They need a single node, large payloads, and packs that hold several of those."""
     monkeypatch.setattr("tests.model_checker.writes.SIZES_BYTES", (200, 70_000, 600_000, 2**20))
-    with Cluster(tmp_path) as cluster:
+    branch = "packs: an early write was completed"
+    log_branch(branch, tmp_path, monkeypatch)
+    with Cluster(tmp_path, is_forked=False) as cluster:
         cluster.current_flags = ()
         cluster.start(1)
         Run(cluster, FIRST_SEED, batch=10).check([no_fault, no_fault])
+        check_branch(branch, cluster)
+
+
+@pytest.mark.long
+def test_priority(tmp_path, monkeypatch):
+    """The clients' account is quiet, so its groups overtake those of another account's flood."""
+    branch = "priority: a group overtook others"
+    log_branch(branch, tmp_path, monkeypatch)
+    with Cluster(tmp_path, is_forked=False) as cluster:
+        cluster.start(3, {"storage.write_deadline_s": 30, "storage.request_deadline_s": 3600})
+        run = Run(cluster, FIRST_SEED, batch=10)
+        with flood(cluster.nodes[0]):
+            run.work_during(no_fault)
+            run.work_during(partial(kill_node, 1))
+        run.check([Cluster.start_nodes])
+        check_branch(branch, cluster)
 
 
 @pytest.mark.long
