@@ -42,6 +42,15 @@ def lineage_of(record: ObjectRecord | None) -> list[Timestamp]:
     return [Timestamp(stamps[at : at + size]) for at in range(0, len(stamps), size)]
 
 
+def revision_of(record: ObjectRecord) -> Timestamp:
+    """Return the timestamp that identifies a record's last change, for compare-and-swap.
+
+    `changed` does not, because a round of agreement may renew it. Nor does `modified`: while
+    timestamps are ahead of the clock, it is the same for all changes within a millisecond.
+    """
+    return lineage_of(record)[0]
+
+
 def lineage_after(base: ObjectRecord | None, timestamp: Timestamp) -> str:
     """Return the lineage, in its stored form, of a record that was judged on another one."""
     *recent, origin = lineage_of(base)

@@ -174,6 +174,11 @@ class ObjectRecord(NamedTuple):
         return Timestamp(bytes.fromhex(told[:_STAMP_DIGITS])) if told else self.created
 
     @property
+    def given_system(self) -> dict[str, str]:
+        """The system metadata without `LINEAGE` and `TIMES`, which any write may get."""
+        return {name: text for name, text in self.system.items() if name not in (LINEAGE, TIMES)}
+
+    @property
     def changed_s(self) -> float:
         """When it was last changed, by the writing node's clock. Object lock uses this time."""
         told = self.system.get(TIMES, "")[_STAMP_DIGITS:]

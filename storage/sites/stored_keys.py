@@ -9,7 +9,7 @@ from typing import NamedTuple
 from storage.auth.access_keys import stored_key_sealer
 from storage.importer.source import SourceError
 from storage.model.container import ContainerRecord
-from storage.model.object import LINEAGE, NULL_VERSION, TIMES
+from storage.model.object import NULL_VERSION
 from storage.model.reserved import ACCESS_KEYS, DIRECTORIES, IAM_KEYS, SYSTEM_ACCOUNT
 from storage.model.sites import Subject, is_selected
 from storage.model.timestamp import ZERO
@@ -49,7 +49,7 @@ class StoredKeys:
         if subject.container == DIRECTORIES:
             data = _convert(await read_payload(store, container, record), self._iam.open)
             return record.changed, KeyObject(name, {}, data)
-        system = {key: text for key, text in record.system.items() if key not in (LINEAGE, TIMES)}
+        system = record.given_system
         if subject.container != ACCESS_KEYS:
             return record.changed, KeyObject(system["account"], system, b"")
         users = [*self._site.users().values(), *inherited_users(await read_credentials(self._site))]

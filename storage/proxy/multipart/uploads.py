@@ -25,6 +25,7 @@ from storage.model.errors import (
     StoreError,
     UnavailableError,
 )
+from storage.model.lineage import revision_of
 from storage.model.listing import Query
 from storage.model.object import ObjectRecord
 from storage.model.reserved import uploads_of
@@ -97,7 +98,7 @@ class Upload(NamedTuple):
     @property
     def changed(self) -> bytes:
         """The timestamp of this state."""
-        return b"" if self.record is None else self.record.modified
+        return b"" if self.record is None else revision_of(self.record)
 
     @property
     def owns_parts(self) -> bool:
@@ -228,7 +229,7 @@ class Uploads:
         wanted = _to_attributes(to)
 
         def change(record: ObjectRecord) -> Attributes:
-            if record.modified != held.changed:
+            if revision_of(record) != held.changed:
                 raise _ChangedMeanwhileError
             return wanted
 
@@ -242,7 +243,7 @@ class Uploads:
             found = await self._engine.object(container, held.name)
             if found is None:
                 return None
-            if found.modified == held.changed:
+            if revision_of(found) == held.changed:
                 raise
             if found.system[_FIELD] != wanted.system[_FIELD]:
                 return None
@@ -260,7 +261,7 @@ class Uploads:
             return True
 
         def must_be_it(record: ObjectRecord | None) -> None:
-            if record is None or record.modified != held.changed:
+            if record is None or revision_of(record) != held.changed:
                 raise PreconditionFailedError(held.id)
 
         try:
@@ -269,7 +270,7 @@ class Uploads:
             return False
         except OutcomeUnknownError:
             found = await self._engine.object(container, held.name)
-            if found is not None and found.modified == held.changed:
+            if found is not None and revision_of(found) == held.changed:
                 raise
             return found is None
         return True

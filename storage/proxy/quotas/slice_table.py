@@ -17,7 +17,8 @@ from storage.model.errors import (
     PreconditionFailedError,
     UnavailableError,
 )
-from storage.model.object import LINEAGE, ObjectRecord
+from storage.model.lineage import revision_of
+from storage.model.object import ObjectRecord
 from storage.model.quotas import Amount, Scope
 from storage.model.reserved import QUOTA_SLICE_TABLES, SYSTEM_ACCOUNT
 from storage.model.timestamp import Timestamp
@@ -76,7 +77,7 @@ class SliceTables:
         record = await self._engine.object(container, scope.path)
         if record is None:
             record = await self._make(container, scope)
-        return SliceTable(record.modified, parse_slices(record))
+        return SliceTable(revision_of(record), parse_slices(record))
 
     async def write(self, scope: Scope, version: Timestamp, slices: Mapping[str, Slice]) -> bool:
         """Replace the slices of a table if it still has this version; return whether it did.
@@ -85,7 +86,7 @@ class SliceTables:
         """
 
         def change(record: ObjectRecord) -> Attributes:
-            if record.modified != version:
+            if revision_of(record) != version:
                 raise PreconditionFailedError(scope.path)
             return Attributes(FORMAT, {}, format_slices(slices))
 
@@ -131,9 +132,7 @@ def parse_slices(record: ObjectRecord) -> dict[str, Slice]:
     if record.content_type != FORMAT:
         raise UnknownFormatError(f"the slice table of {record.name!r} is {record.content_type!r}")
     slices = {}
-    for holder, value in record.system.items():
-        if holder == LINEAGE:
-            continue
+    for holder, value in record.given_system.items():
         size_bytes, objects, expires_ms = map(int, value.split())
         slices[holder] = Slice(Amount(size_bytes, objects), expires_ms)
     return slices

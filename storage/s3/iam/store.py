@@ -277,8 +277,8 @@ class DirectoryStore:
         container = await ensure_container(self._engine, SYSTEM_ACCOUNT, IAM_KEYS)
         attributes = _key_attributes(account, limits)
         former = await self._engine.object(container, key)
-        if former is not None and former.system != attributes.system:
-            age_s = wall_s(self._engine.world.clock) - milliseconds(former.created) / 1000
+        if former is not None and former.given_system != attributes.system:
+            age_s = wall_s(self._engine.world.clock) - milliseconds(former.written) / 1000
             if former.system[_ACCOUNT] != account or age_s < RESERVATION_S:
                 raise exists("access key", key)
         condition = if_unchanged(b"" if former is None else former.write_id)

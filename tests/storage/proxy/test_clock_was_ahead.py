@@ -1,5 +1,6 @@
 """After the clock was ahead and was put right, what is written has the time of its writing."""
 
+from contextlib import asynccontextmanager
 from typing import cast
 
 import pytest
@@ -9,9 +10,14 @@ from storage.model.container import ContainerRecord
 from storage.model.errors import LockedError
 from storage.model.listing import Query
 from storage.model.lock import COMPLIANCE, MODE, UNTIL
+from storage.model.quotas import Amount, Scope
+from storage.model.reserved import uploads_of
 from storage.model.timestamp import HybridClock, milliseconds
 from storage.model.version_rows import VersionQuery
 from storage.proxy.engine import Attributes, Versioning
+from storage.proxy.multipart.uploads import Upload, Uploads
+from storage.proxy.quotas.slice_table import Slice, SliceTables
+from storage.s3.iam.store import DirectoryStore, KeyLimits
 from tests.storage.memory_store import BytesBody, MemoryStore, memory_store
 
 PLAIN = Attributes("text/plain", {}, {})
@@ -106,3 +112,43 @@ def test_a_restart_does_not_forget_it() -> None:
     timestamp = again.now()
     assert timestamp > floor
     assert abs(milliseconds(again.told(timestamp)) - clock.wall_ns() // 10**6) < 1000
+
+
+@asynccontextmanager
+async def corrected_store(replicas):
+    """Open a store with the container a/c, whose timestamps are a day ahead of its clock."""
+    async with memory_store(devices=3, replicas=replicas) as memory:
+        memory.world.clock.offset_ns = DAY_MS * 10**6
+        await memory.store.create_container("a", "c", {})
+        memory.world.clock.offset_ns = 0
+        yield memory.store
+
+
+@pytest.mark.parametrize("replicas", [1, 3])
+async def test_a_slice_table_is_read_and_notices_each_change(replicas, autojump_clock):
+    async with corrected_store(replicas) as store:
+        tables, scope = SliceTables(store), Scope("a", "c")
+        for number in range(3):  # all within one millisecond
+            version, slices = (await tables.read(scope)).version, {"p": Slice(Amount(number, 1), 9)}
+            assert await tables.write(scope, version, slices)
+            assert not await tables.write(scope, version, {})
+            assert (await tables.read(scope)).slices == slices
+
+
+@pytest.mark.parametrize("replicas", [1, 3])
+async def test_a_multipart_upload_notices_each_change(replicas, autojump_clock):
+    async with corrected_store(replicas) as store:
+        uploads, bucket = Uploads(store), await store.container("a", "c")
+        await store.create_container("a", uploads_of(bucket), {})
+        await uploads.create(bucket, Upload("key", "id", bucket.id, "ann", PLAIN, None))
+        upload = await uploads.find(bucket, "key", "id")
+        assert await uploads.change(bucket, upload, upload._replace(claim="first"))
+        assert not await uploads.change(bucket, upload, upload._replace(claim="second"))
+        assert not await uploads.delete(bucket, upload)
+
+
+@pytest.mark.parametrize("replicas", [1, 3])
+async def test_the_reservation_of_an_access_key_can_be_repeated(replicas, autojump_clock):
+    async with corrected_store(replicas) as store:
+        for _ in range(2):
+            await DirectoryStore(store).reserve_key("key", "a", KeyLimits(name="backups"))
