@@ -209,7 +209,8 @@ class Keeper:
         self.registrar = Registrar(node, options.host_name or os.uname().nodename)
         self._delivery: Delivery | None = None
         fence = partial(Fence(self._world, node, node.folder.rings, self._ask).wait, lambda _: None)
-        self.site = SiteDuty(Site.of(node), node.identity.node_id, fence, options.raise_priority)
+        site, indexes = Site.of(node), [device.index for device in node.devices.values()]
+        self.site = SiteDuty(site, node.identity.node_id, fence, indexes, options.raise_priority)
         self._authorities = partial(report_authorities, context, self.site, self.offsite)
         self._rules = RuleDuty(node, self._s3_settings, self._count)
         realms = Realms.load(context.config[SwiftSettings].sync_realms_file)

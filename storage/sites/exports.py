@@ -10,15 +10,16 @@ from blake3 import blake3
 
 from atoll.concurrency import gather
 from storage.model.container import IMPORT, ContainerRecord
-from storage.model.errors import AccountMissingError, ObjectMissingError, StoreError
+from storage.model.errors import ObjectMissingError, StoreError
 from storage.model.event import WATCHED
 from storage.model.imports import IMPORTED, import_salt
-from storage.model.listing import Query
+from storage.model.listing import Entry, Query
 from storage.model.object import LOCATION_FIELD, STORED_SIZE, ObjectRecord
 from storage.model.reserved import SYSTEM_ACCOUNT, bucket_of_parts, parts_name, parts_of
 from storage.model.sites import KEY_CONTAINERS, Subject, is_followed, is_selected
 from storage.model.timestamp import TIMESTAMP_SIZE_BYTES, ZERO
 from storage.model.version_rows import VersionQuery
+from storage.proxy.listings.accounts import of_clients
 from storage.proxy.manifest import Manifest
 from storage.s3.configuration import POINTER, Configurations
 from storage.s3.errors import S3Error
@@ -107,10 +108,7 @@ class Exports:
             accounts = self._accounts or await ChangeFeed(self._site).accounts()
             subjects = {name: Subject(name) for name in sorted(accounts) if name > marker[0]}
         elif not parent.container:
-            try:
-                entries = await store.list_containers(parent.account, Query(PAGE // 10, marker[0]))
-            except AccountMissingError:
-                entries = []
+            entries = await self._containers(parent.account, Query(PAGE // 10, marker[0]))
             subjects = {entry.name: Subject(parent.account, entry.name) for entry in entries}
             following = (entries[-1].name, b"") if entries else None
         else:
@@ -131,7 +129,14 @@ class Exports:
             (name, subject.version, summary(state.value))
             for (name, subject), state in zip(subjects.items(), states, strict=True)
             if state.value is not None
+            or (not parent.account and await self._containers(name, Query(1)))
         ], following
+
+    async def _containers(self, account: str, query: Query) -> list[Entry]:
+        """List an account's containers, also after its deletion: it may be created again."""
+        accounts = self._store.accounts
+        record = await accounts.newest(self._store.hasher(account))
+        return [] if record is None else await accounts.entries_of(record, of_clients(query))
 
     async def _container(self, subject: Subject) -> ContainerRecord | None:
         if not is_selected(self._accounts, subject.account):

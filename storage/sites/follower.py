@@ -31,6 +31,7 @@ from storage.sites.marks import MarkedPrimary
 from storage.sites.mirror import Failure, Mirror, PostponedError, take_failure
 from storage.sites.protocol import PrimaryClient, ReplacedError, SiteReader
 from storage.sites.site import Site
+from storage.sites.unlisted import unlisted_versions
 from storage.sites.walk import walk
 
 INTERVAL_S: Final = 0.25
@@ -190,6 +191,8 @@ class Follower:
         with trio.CancelScope() as self._scanning:
             if not self._is_fenced:  # a fence makes all nodes of the primary load new rings
                 await self._fence()
+            if self._scan == ScanPosition():
+                await self._scan_unlisted()
             if not self._scan.is_at_primary:
                 await self._scan_side(Exports(self._site, self._accounts), self._scan)
                 self._scan = ScanPosition(is_at_primary=True)
@@ -206,15 +209,24 @@ class Follower:
         await trio.lowlevel.checkpoint_if_cancelled()
         self._is_fenced = True
 
+    async def _scan_unlisted(self) -> None:
+        """Compare what only devices know of. A version whose note ends meanwhile is listed."""
+        async with aclosing(unlisted_versions(self._site, self._accounts)) as pages:
+            async for subjects in pages:
+                await self._compare(subjects, ScanPosition())
+
     async def _scan_side(self, reader: SiteReader, start: ScanPosition) -> None:
         async with aclosing(walk(reader, start)) as pages:
             async for page in pages:
                 await trio.lowlevel.checkpoint_if_cancelled()
                 self._scan = position = ScanPosition(start.is_at_primary, *page[0][0][:3])
-                while len(self._waiting) > WAITING_MAX // 4:
-                    await trio.sleep(INTERVAL_S)
-                await self._apply([Change(b"", subject) for subject, _ in page], 0, position)
+                await self._compare([subject for subject, _ in page], position)
         await trio.lowlevel.checkpoint_if_cancelled()
+
+    async def _compare(self, subjects: Sequence[Subject], position: ScanPosition) -> None:
+        while len(self._waiting) > WAITING_MAX // 4:
+            await trio.sleep(INTERVAL_S)
+        await self._apply([Change(b"", subject) for subject in subjects], 0, position)
 
     async def _apply(
         self, changes: Sequence[Change], now_ms: int, scan: ScanPosition | None

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractContextManager, aclosing, nullcontext, suppress
 from typing import Any, Final
 
@@ -15,6 +15,7 @@ from storage.duties.failures import WHOLE_DUTY, isolate
 from storage.importer.source import SourceError
 from storage.model.container import READ_ONLY
 from storage.model.errors import ContainerMissingError, StoreError
+from storage.model.index import Index
 from storage.model.sites import Subject
 from storage.model.timestamp import milliseconds
 from storage.node.site_record import (
@@ -33,6 +34,7 @@ from storage.sites.lag import Lag, rollback_warnings
 from storage.sites.lease import Lease
 from storage.sites.protocol import PrimaryClient
 from storage.sites.site import Site
+from storage.sites.stale_flags import StaleFlags
 from storage.sites.walk import collections
 
 INTERVAL_S: Final = 1.0
@@ -46,6 +48,7 @@ class SiteDuty:
 
     Args:
         fence: returns when all requests that are running now have ended.
+        indexes: those of this node's devices.
         raise_priority: see `storage.duties.duty.Duty`.
     """
 
@@ -54,6 +57,7 @@ class SiteDuty:
         site: Site,
         node_id: str,
         fence: Callable[[], Awaitable[None]],
+        indexes: Sequence[Index],
         raise_priority: Callable[[], AbstractContextManager[None]] = nullcontext,
     ) -> None:
         self._raise_priority = raise_priority
@@ -61,6 +65,7 @@ class SiteDuty:
         self._node_id = node_id
         self._fence = fence
         self._feed = ChangeFeed(site)
+        self._stale_flags = StaleFlags(site, indexes)
         self._record = SiteRecord()
         self._backlog = 0
         self._follower: Follower | None = None
@@ -98,6 +103,8 @@ class SiteDuty:
                     await self._hold(record)
                     continue
                 await self._demote_former(record)
+                if record.peer and record.is_writable:
+                    await self._stale_flags.run_once()
             await rest(INTERVAL_S)
 
     async def _demote_former(self, record: SiteRecord) -> None:

@@ -148,7 +148,7 @@ class Accounts:
         record = await self.find(account)
         if record is None:
             raise AccountMissingError(account)
-        return await self.entries_of(record, _of_clients(query))
+        return await self.entries_of(record, of_clients(query))
 
     async def entries_of(self, record: AccountRecord, query: Query) -> list[Entry]:
         """List the containers of an account, even a deleted one, with the system's containers."""
@@ -474,7 +474,7 @@ def _move_tier_bytes(by_policy: dict[int, Counters], row: Row) -> None:
                 by_policy[policy] = by_policy.get(policy, Counters()).add(change)
 
 
-def _of_clients(query: Query) -> Query:
+def of_clients(query: Query) -> Query:
     """Return a query that skips the system's own containers, which sort before all others."""
     if query.reverse:
         return query._replace(end_marker=max(query.end_marker, _LAST_RESERVED))

@@ -10,6 +10,7 @@ from storage.model.mutation import PutContainer, PutObject
 from storage.model.object import NULL_VERSION
 from storage.model.sites import Subject, is_following
 from storage.sites.mirror import Failure, Mirror, PostponedError
+from storage.sites.stale_flags import StaleFlags
 from tests.storage.sites import test_standby
 from tests.storage.sites.test_standby import assert_equal
 from tests.storage.sites.two_sites import VERSIONED, two_sites
@@ -276,3 +277,29 @@ async def test_a_listed_record_of_an_earlier_bucket_does_not_block_a_deletion(
     await a.call("DeleteBucket")
     await b.catch_up()
     assert await b.store.container(*BUCKET) is None
+
+
+async def test_a_minority_bucket_becomes_writable_after_a_promotion(
+    replicated_sites, autojump_clock
+):
+    a, b = replicated_sites
+    await a.call("DeleteBucket")
+    await b.follow(a)
+    async with interrupted(b, "photos", PutContainer):
+        await a.call("CreateBucket")
+    fail_only(b, 0)
+    a.is_cut = True
+    b.restart_keeper()
+    await b.operations.promote()
+    await trio.sleep(100)
+    fail_only(b, 1)
+    assert await b.store.container(*BUCKET)
+    await trio.sleep(5)
+    assert not (await b.store.container(*BUCKET)).is_read_only
+
+
+async def test_a_keeper_that_missed_a_demotion_leaves_buckets_read_only(sites, autojump_clock):
+    a, b = sites
+    await b.follow(a)
+    await StaleFlags(b.site, b.indexes).run_once()
+    assert (await b.store.container(*BUCKET)).is_read_only

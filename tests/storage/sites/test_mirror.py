@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from storage.model.errors import OutcomeUnknownError
-from storage.model.mutation import PutAccount, PutObject
+from storage.model.mutation import OweRow, PutAccount, PutObject
 from storage.model.sites import Subject
 from storage.model.timestamp import ZERO
 from storage.sites import mirror
@@ -211,3 +211,43 @@ async def test_a_write_that_is_listed_after_the_comparison_is_copied(
     await b.catch_up()
     assert await a.keys() == await b.keys() == ["key"]
     assert await b.get("key") == b"data"
+
+
+async def test_a_comparison_finds_what_a_deleted_account_still_has(sites, autojump_clock):
+    a, b = sites
+    await a.put("key")
+    await a.store.delete_account(ACCOUNT)
+    await b.follow(a)
+    await a.store.create_container(ACCOUNT, "photos", {})
+    await assert_equal(a, b)
+    assert await b.get("key") == b"data"
+
+
+@pytest.mark.parametrize("is_versioned", [False, True])
+async def test_a_comparison_finds_an_unlisted_write_of_a_former_primary(
+    is_versioned, monkeypatch, autojump_clock
+):
+    async def lose_rows(groups, *arguments, **options):
+        noting = {n: group for n, group in groups.items() if isinstance(group[-1], OweRow)}
+        await write(noting, list(noting))
+        raise OutcomeUnknownError("too few devices confirmed it")
+
+    async with two_sites(devices=4, replicas=1) as (a, b):
+        await a.call("CreateBucket")
+        if is_versioned:
+            await a.call("PutBucketVersioning", **VERSIONED)
+        await b.follow(a)
+        await b.operations.promote()
+        voters, names = a.store.records.context.voters, "abcd"
+        write, bucket = voters.write, await a.store.container(ACCOUNT, "photos")
+        with monkeypatch.context() as patch:
+            patch.setattr(voters, "write", lose_rows)
+            for name in names:
+                with pytest.raises(ApiError, match="Unavailable"):
+                    await a.put(name)
+        stored = [name for name in names if await a.store.object(bucket, name)]
+        assert stored
+        assert await a.keys() == []
+        await a.follow(b)
+        assert [name for name in names if await a.store.object(bucket, name)] == []
+        assert [entry.name async for _, entry in a.operations.recovered()] == stored

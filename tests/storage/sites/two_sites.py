@@ -31,6 +31,7 @@ class MemorySite(Bucket):
         self.name, self.s3, self.store = name, s3, s3.memory.store
         self.store.guard = SiteGuard(self.store).check
         self.users = {}
+        self.indexes = [device.index for device in s3.memory.devices.values()]
         self.site = Site(self.store, name, name.encode() * 32, lambda: self.users)
         self.operations = Operations(self.site)
         self.is_cut, self.calls = False, []
@@ -45,7 +46,7 @@ class MemorySite(Bucket):
 
         self._keeper.cancel()
         self._keeper = trio.CancelScope()
-        self.duty = SiteDuty(self.site, node_id, partial(trio.sleep, 1))
+        self.duty = SiteDuty(self.site, node_id, partial(trio.sleep, 1), self.indexes)
         self._nursery.start_soon(run, self._keeper)
 
     def copy(self):
