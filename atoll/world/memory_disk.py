@@ -77,10 +77,12 @@ class _Blocks(_Content):
         view = memoryview(data).cast("B")
         stop = offset + len(view)
         self.written += bytes(max(0, stop - len(self.written)))
-        for sector in range(offset // SECTOR_BYTES, -(-stop // SECTOR_BYTES)):
-            start = sector * SECTOR_BYTES
-            self.lasting.setdefault(sector, bytes(self.written[start : start + SECTOR_BYTES]))
-            self.forgotten.discard(sector)
+        sectors = range(offset // SECTOR_BYTES, -(-stop // SECTOR_BYTES))
+        old = bytes(self.written[sectors.start * SECTOR_BYTES : sectors.stop * SECTOR_BYTES])
+        for sector, start in enumerate(range(0, len(old), SECTOR_BYTES), sectors.start):
+            self.lasting.setdefault(sector, old[start : start + SECTOR_BYTES])
+        if self.forgotten:
+            self.forgotten.difference_update(sectors)
         self.written[offset:stop] = view
 
     def settle(self, *, failed: bool) -> None:

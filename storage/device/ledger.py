@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Sequence
+from functools import lru_cache
 from itertools import islice
 from typing import Any, NamedTuple
 
@@ -159,12 +160,14 @@ def range_states(
     for key, _ in walk(snapshot, TABLE, DAMAGES + ring, DAMAGES + ring):
         fields = found.setdefault(number_of(key[len(DAMAGES) + len(ring) :]), {})
         fields["damaged"] = fields.get("damaged", 0) + 1
-    proofs = read_proofs(snapshot, ring)
-    packs_s = []  # the payloads of a range may be in any pack
+    proofs = _stored_proofs(snapshot, ring, RANGES)
+    packs_s: Sequence[int] = ()  # the payloads of a range may be in any pack
     if len(ring) == POLICY_SIZE_BYTES and read_totals(snapshot).live_bytes:
-        packs_s = sorted(set(read_proofs(snapshot, PACKS)) - {UNSOUND})[:1]
+        packs_s = _oldest_proof(_stored_proofs(snapshot, PACKS, RANGES))
     for number, fields in found.items():  # empty ranges are left out, even if found damaged
-        proven_s = proofs[position_of(number, RANGES)]
+        (proven_s,) = struct.unpack_from(
+            "<I", proofs, _DATE_SIZE_BYTES * position_of(number, RANGES)
+        )
         if proven_s == UNSOUND:
             fields["damaged"] = fields.get("damaged", 0) + 1
         else:
@@ -180,11 +183,22 @@ def read_proofs(snapshot: Snapshot, ring: bytes, count: int = RANGES) -> list[in
     Raises:
         DamagedError: the entry, or the proof that there is none, failed its check.
     """
+    return list(_decode_proofs(_stored_proofs(snapshot, ring, count)))
+
+
+def _stored_proofs(snapshot: Snapshot, ring: bytes, count: int) -> bytes:
     body = lookup(snapshot, TABLE, PROOFS + ring)
-    if body is None:
-        return [0] * count
-    stored = unpack_body(body)
-    return list(struct.unpack(f"<{len(stored) // _DATE_SIZE_BYTES}I", stored))
+    return bytes(count * _DATE_SIZE_BYTES) if body is None else bytes(unpack_body(body))
+
+
+def _decode_proofs(stored: bytes) -> tuple[int, ...]:
+    return struct.unpack(f"<{len(stored) // _DATE_SIZE_BYTES}I", stored)
+
+
+@lru_cache(maxsize=64)
+def _oldest_proof(stored: bytes) -> Sequence[int]:
+    """Return the oldest date, if there is one. Dates are read far more often than they change."""
+    return tuple(sorted(set(_decode_proofs(stored)) - {UNSOUND})[:1])
 
 
 def encode_proofs(dates: Sequence[int]) -> bytes:

@@ -253,4 +253,4 @@ def _take_unreadable(ring: RingCounts, voters: OfRanges, silent: set[int]) -> in
 def _shapes(copies: Sequence[int], data_count: int = 0, parity_count: int = 0) -> list[Shape]:
     """Return the shape of each range; ranges with equal shapes share one object, to save memory."""
     made = {count: Shape(count, data_count, parity_count) for count in set(copies)}
-    return [made[count] for count in copies]
+    return list(map(made.__getitem__, copies))

@@ -39,18 +39,23 @@ class Rings:
     policies: Policies
     file: RingsFile
     other: Mapping[str, Ring] = field(default_factory=dict)
+    _devices: dict[int, Device] = field(init=False, repr=False, compare=False)
 
-    @property
-    def devices(self) -> dict[int, Device]:
-        """All devices of the cluster, by number, except `lost` ones."""
+    def __post_init__(self) -> None:
         # The ring of accounts comes last: a restricted policy's ring has other weights.
-        return {
+        devices = {
             device.id: device
             for rings in (self.other, self.by_name)
             for _, ring in sorted(rings.items(), key=lambda item: item[0] == ACCOUNTS)
             for device in ring.devices
             if device is not None and not is_lost(device)
         }
+        object.__setattr__(self, "_devices", devices)
+
+    @property
+    def devices(self) -> dict[int, Device]:
+        """All devices of the cluster, by number, except `lost` ones."""
+        return dict(self._devices)
 
     @property
     def leaving(self) -> set[int]:

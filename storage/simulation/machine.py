@@ -62,6 +62,7 @@ INTERVALS = Intervals(rings_s=1.0, devices_s=1.0, awaited_s=1.0, nodes_s=2.0, st
 STOP_S_MAX = 15.0
 DISK_SIZE_BYTES = 1 << 30
 DATA_FOLDER = DataFolder(DATA.root)
+RINGS_PATH = DATA.rings / RINGS_FILE
 
 
 @dataclass(frozen=True, slots=True)
@@ -305,7 +306,7 @@ class Machine:
     @property
     def rings(self) -> Rings:
         """The rings on its disk; they are read again if the file was replaced."""
-        file = self.disk.files.get(DATA.rings / RINGS_FILE)
+        file = self.disk.files.get(RINGS_PATH)
         if self._read is None or self._read[0] is not file:
             self._read = file, read_rings(self.disk, DATA.rings)
         return self._read[1]

@@ -18,6 +18,7 @@ from storage.proxy.store import Store
 from storage.simulation.activity import Activity, RunContext, draws
 from storage.simulation.adoptions import Adoptions
 from storage.simulation.buckets.activity import Buckets
+from storage.simulation.caches import cached
 from storage.simulation.checker import VERSIONED, Checker, ViolationError
 from storage.simulation.cluster import Cluster, Shape, draw_shape
 from storage.simulation.deaths import Deaths
@@ -157,7 +158,8 @@ def simulate(seed: int, steps: int, nodes: int | None = None, day_s: float = mat
     run = _Run(report, random, steps, day_s)
     before = branches()
     try:
-        run_seeded(seed, run.main)
+        with cached():
+            run_seeded(seed, run.main)
     except BaseExceptionGroup as group:
         report.violation = explain(group)
     except trio.TooSlowError:

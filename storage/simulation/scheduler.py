@@ -104,6 +104,8 @@ class Scheduler(trio.abc.Clock):
             (trio.lowlevel.ParkingLot, "unpark_all", lambda lot: self._unpark_all(lot._parked)),
             (trio, "sleep", self._sleep),
             (trio, "current_time", self.current_time),
+            (_run, "current_time", self.current_time),
+            (_run.CancelScope, "_might_change_registered_deadline", _register_deadline),
         ]
         for module in (trio.lowlevel, _core, _run):
             replacements += [
@@ -173,7 +175,8 @@ class Scheduler(trio.abc.Clock):
                     self._reschedule(task)
                 else:
                     task._abort_func = getattr(request, "abort_func", request)
-                    task._attempt_delivery_of_any_pending_cancel()
+                    if task._cancel_status.effectively_cancelled:
+                        task._attempt_delivery_of_any_pending_cancel()
 
     def _current_task(self) -> Any:
         return self._task
@@ -206,6 +209,34 @@ class Scheduler(trio.abc.Clock):
 
         self.call_at(self._now_s + seconds, wake)
         await _wait(abort)
+
+
+class _DeadlineChange:
+    """Tells the runner a cancel scope's deadline after a block, without the cost of a generator."""
+
+    __slots__ = ("scope",)
+    scope: Any
+
+    def __enter__(self) -> None:
+        return
+
+    def __exit__(self, *_: object) -> None:
+        scope = self.scope
+        is_inactive = scope._cancel_status is None or scope._cancel_called
+        old, new = scope._registered_deadline, math.inf if is_inactive else scope._deadline
+        if old != new:
+            scope._registered_deadline = new
+            deadlines = _run.GLOBAL_RUN_CONTEXT.runner.deadlines
+            if old != math.inf:
+                deadlines.remove(old, scope)
+            if new != math.inf:
+                deadlines.add(new, scope)
+
+
+def _register_deadline(scope: trio.CancelScope) -> _DeadlineChange:
+    change = _DeadlineChange()
+    change.scope = scope
+    return change
 
 
 @types.coroutine
