@@ -7,6 +7,10 @@ read and no timer runs.
 
 A tenant with few requests is *quiet*. It uses a reserve of further slots, so it does not wait here,
 and has priority in later queues. No ordinary slot is ever left free for its sake.
+
+Turning a request away costs a good part of what serving a small one does, and far less in a batch,
+whose code stays in the processor's caches. So a process that is short of CPU time refuses slowly
+and in batches, and under a *flood* also accepts connections in batches.
 """
 
 from __future__ import annotations
@@ -39,13 +43,19 @@ DELAY_S_MAX: Final = 0.5
 BURST_S_MAX: Final = 2.0
 """How long a longer delay is tolerated before requests are shed."""
 TICK_S: Final = 0.05
-REFUSALS_PER_TICK: Final = 20
-"""A refusal costs a good part of a small request, so unpaced ones would displace all real work."""
 LATE_S: Final = 0.003
-"""A tick that is this late shows that the process is short of CPU time."""
+"""A tick that is delayed by this much is late."""
+BUSY_TICKS: Final = 5
+"""The process is short of CPU time while about this many more ticks were late than on time."""
+FLOOD_BACKLOG_MIN: Final = 128
+"""With this many refusals pending, a process that is short of CPU time is flooded."""
+BATCH_S: Final = 0.25
+"""The time between two batches of refusals, or of new connections."""
+REFUSALS_PER_TICK: Final = 20
 LATE_REFUSALS_PER_TICK: Final = 10
-QUIET_REFUSALS_PER_TICK: Final = 4
-"""The pace beside a quiet tenant, whose requests would otherwise wait behind the refusals."""
+"""The least for a process that is short of CPU time, where only one tick in `BATCH_S` refuses."""
+REFUSAL_DELAY_S_MAX: Final = 30.0
+"""The longest wait for a refusal; half of the usual timeout of clients."""
 QUIET_BACKLOG_MAX: Final = 3072
 """With more refusals pending, freeing connections matters more than the cost."""
 LARGE_BODY_REFUSALS: Final = 2
@@ -56,8 +66,10 @@ STALLS_MAX: Final = 3
 """A fast client is found stalled now and then, for example just after `100 Continue`."""
 LEASE_TICKS: Final = 100
 LEASE_BYTES: Final = 4 * 1024 * 1024
+
+# Released names that no longer have an effect.
+QUIET_REFUSALS_PER_TICK: Final = 4
 QUIET_S: Final = 5.0
-"""For how long after a quiet tenant's request `QUIET_REFUSALS_PER_TICK` applies."""
 
 
 class Client(Protocol):
@@ -134,7 +146,9 @@ class Admission:
         self._holders: set[Ticket] = set()
         self._refused: Shares[Ticket] = Shares(1)
         self._is_overloaded = False
-        self._quiet_until = 0.0
+        self._late_ticks = 0
+        self._is_flooded = False
+        self._refused_at = 0.0
         self._has_queue = trio.Event()
         self._prompt_at = 0.0
         self._shedding_until = 0.0
@@ -148,6 +162,10 @@ class Admission:
     def tenant_count(self) -> int:
         """Return how many tenants hold slots. Requests that did not have to wait count as one."""
         return self._shares.holder_count() + self._reserve.holder_count()
+
+    def accept_pause_s(self) -> float:
+        """Return how long the server should let new connections gather, once none is waiting."""
+        return BATCH_S if self._is_flooded else 0.0
 
     def try_enter(self, ticket: Ticket, body_bytes: int | None) -> bool:
         """Take the slots for a request if that needs no wait; `leave` returns them.
@@ -179,8 +197,6 @@ class Admission:
         if self._is_quiet(tenant):
             ticket.priority = start_priority()
             join(1)  # each step with a cohort would cost it a long turn of the event loop
-            if self._refused.queues:
-                self._quiet_until = ticket.queued_at + QUIET_S
         if ticket.priority is not None or shares.is_open_to(tenant):
             self._grant(ticket)
             return
@@ -240,10 +256,13 @@ class Admission:
                 due_at = trio.current_time() + TICK_S
                 await trio.sleep_until(due_at)
                 now = trio.current_time()
+                step = 1 if now - due_at >= LATE_S else -1
+                self._late_ticks = min(max(self._late_ticks + step, 0), 2 * BUSY_TICKS)
                 self._reclaim()
                 self._shed(now)
-                self._refuse(now, is_late=now - due_at >= LATE_S)
-            self._is_overloaded = False
+                self._refuse(now)
+            self._is_overloaded = self._is_flooded = False
+            self._late_ticks = 0
             self._has_queue = trio.Event()
 
     def _reclaim(self) -> None:
@@ -269,30 +288,46 @@ class Admission:
     def _shed(self, now: float) -> None:
         """Shed the requests that have waited for too long, unless this is only a burst."""
         overdue_at = now - DELAY_S_MAX
-        late = [queue for queue in self._shares.queues.values() if queue[0].queued_at <= overdue_at]
-        if not late:
+        if not any(queue[0].queued_at <= overdue_at for queue in self._shares.queues.values()):
             self._prompt_at = now
         elif now - self._prompt_at >= BURST_S_MAX or now < self._shedding_until:
             self._shedding_until = now + BURST_S_MAX
-            for queue in late:
-                while queue and queue[0].queued_at <= overdue_at:
-                    overdue = queue[0]
-                    self._shares.discard(overdue.tenant, overdue)
-                    self._refused.push(overdue.tenant, overdue)
+            for ticket in _remove_overdue(self._shares, overdue_at):
+                self._refused.push(ticket.tenant, ticket)
 
-    def _refuse(self, now: float, *, is_late: bool) -> None:
+    def _refuse(self, now: float) -> None:
         """Let the application refuse some of the requests that were shed."""
-        budget = REFUSALS_PER_TICK
+        backlog = sum(len(queue) for queue in self._refused.queues.values())
+        is_busy = self._late_ticks >= BUSY_TICKS
+        self._is_flooded = is_busy and backlog >= FLOOD_BACKLOG_MIN
+        elapsed_s = now - self._refused_at
         if self.is_stopping:
             budget = STOP_REFUSALS_PER_TICK
-        elif sum(len(queue) for queue in self._refused.queues.values()) <= QUIET_BACKLOG_MAX:
-            if now < self._quiet_until:
-                budget = QUIET_REFUSALS_PER_TICK
-            elif is_late:
-                budget = LATE_REFUSALS_PER_TICK
-        while budget > 0 and (ticket := self._refused.pop()) is not None:
+        elif not is_busy or backlog > QUIET_BACKLOG_MAX:
+            budget = REFUSALS_PER_TICK
+        elif elapsed_s >= BATCH_S:
+            budget = LATE_REFUSALS_PER_TICK
+        else:
+            return
+        self._refused_at = now
+        # At this pace, requests that were shed together do not all reach their deadline at once.
+        due = int(backlog * min(elapsed_s, 1.0) / REFUSAL_DELAY_S_MAX)
+        while (budget > 0 or due > 0) and (ticket := self._refused.pop()) is not None:
             budget -= LARGE_BODY_REFUSALS if ticket.slots > 1 else 1
+            due -= 1
             _wake(ticket)
+        for ticket in _remove_overdue(self._refused, now - REFUSAL_DELAY_S_MAX):
+            _wake(ticket)
+
+
+def _remove_overdue(shares: Shares[Ticket], overdue_at: float) -> list[Ticket]:
+    """Remove and return the tickets that were queued no later than the given time."""
+    overdue: list[Ticket] = []
+    for tenant, queue in list(shares.queues.items()):
+        while queue and queue[0].queued_at <= overdue_at:
+            overdue.append(queue[0])
+            shares.discard(tenant, queue[0])
+    return overdue
 
 
 def _wake(ticket: Ticket) -> None:

@@ -252,8 +252,13 @@ class _Server:
         Raises:
             OSError: the listening socket was shut down.
         """
-        if isinstance(error, (BlockingIOError, ConnectionAbortedError)):
-            return  # another process took the connection from the shared socket, or the client left
+        if isinstance(error, BlockingIOError):  # no further client is waiting
+            admission = self._service.admission
+            if admission is not None and (pause_s := admission.accept_pause_s()):
+                await trio.sleep(pause_s)
+            return
+        if isinstance(error, ConnectionAbortedError):
+            return  # the client has left
         if error.errno in _LISTENER_SHUT:
             raise error
         # Errors such as EMFILE go away when connections end. accept also reports errors of the

@@ -1,10 +1,12 @@
 """Admission control: who is served under overload, who is shed, and who cannot starve others."""
 
-from contextlib import asynccontextmanager
+import socket
+from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 
 import pytest
 import trio
+import trio.testing
 
 from atoll.fairness.priority import has_priority, request_priority
 from atoll.http import admission as module
@@ -14,7 +16,7 @@ from atoll.http.service import Service
 from atoll.world import real_world
 from storage.processes.front import is_monitoring
 from tests.atoll.http.http_harness import GET, echo, ignore_body
-from tests.atoll.http.test_http_server import PUT, receive_all, responses, serving
+from tests.atoll.http.test_http_server import PUT, exchange, receive_all, responses, serving
 
 
 class FastClient:
@@ -144,19 +146,70 @@ async def test_priority_is_limited_for_each_tenant_and_in_total(autojump_clock):
         nursery.cancel_scope.cancel()
 
 
+async def hog_cpu(clock, span_s):
+    """Make every tick late."""
+    end = trio.current_time() + span_s
+    while trio.current_time() < end:
+        clock.jump(0.07)
+        await trio.testing.wait_all_tasks_blocked()
+
+
 @pytest.mark.parametrize(("body_bytes", "per_tick"), [(0, 20), (2**20, 10)])
 async def test_refusals_slow_down_while_the_process_is_short_of_cpu_time(
     autojump_clock, body_bytes, per_tick
 ):
     async with model() as server:
-        for _ in range(200):
+        for _ in range(500):
             server.send(QUICK, body_bytes=body_bytes)
         while not server.shed:
             await trio.sleep(0.013)
         assert len(server.shed) == per_tick
-        autojump_clock.jump(0.1)
-        await trio.sleep(0.01)
-        assert len(server.shed) == 1.5 * per_tick
+        await hog_cpu(autojump_clock, 0.5)
+        before = len(server.shed)
+        await hog_cpu(autojump_clock, 4 * 0.28 - 0.01)
+        assert len(server.shed) - before == 4 * per_tick / 2
+        assert len(set(server.shed[before:])) == 4  # batches
+        assert server.admission.accept_pause_s()
+        await trio.sleep(3)
+        assert len(server.served) + len(server.shed) == 500
+        assert not server.admission.accept_pause_s()
+
+
+@pytest.mark.slow
+async def test_a_refusal_has_a_deadline_even_without_cpu_time(autojump_clock):
+    async with model() as server:
+        for _ in range(1000):
+            server.send(QUICK, body_bytes=2**20)
+        await hog_cpu(autojump_clock, 20)
+        assert 350 < len(server.shed) < 700
+        await hog_cpu(autojump_clock, 10.5)
+        assert len(server.served) + len(server.shed) == 1000
+
+
+async def test_a_busy_process_without_a_flood_accepts_at_once(autojump_clock):
+    async with model() as server:
+        for _ in range(100):
+            server.send(QUICK)
+        await hog_cpu(autojump_clock, 2.8)
+        assert server.shed
+        assert not server.admission.accept_pause_s()
+
+
+@pytest.mark.slow
+async def test_accepting_pauses_only_when_no_client_is_waiting(monkeypatch):
+    admission = Admission(is_monitoring)
+    monkeypatch.setattr(admission, "accept_pause_s", lambda: 1000)
+    listener = socket.create_server(("127.0.0.1", 0), backlog=200)
+    async with AsyncExitStack() as stack:
+        connect = partial(trio.open_tcp_stream, *listener.getsockname())
+        clients = [await stack.enter_async_context(await connect()) for _ in range(100)]
+        async with serving(echo, listener, admission=admission):  # the pause must not delay its end
+            for client in clients:
+                assert (await exchange(client, GET)).status == 200
+            late = await stack.enter_async_context(await connect())
+            await late.send_all(GET)
+            with pytest.raises(trio.TooSlowError), trio.fail_after(0.1):
+                await late.receive_some()
 
 
 async def test_a_stop_does_not_wait_for_the_pace_of_refusals(autojump_clock):
