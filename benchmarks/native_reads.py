@@ -11,54 +11,29 @@ The suite runs in a sandbox, which needs root.
 
 from __future__ import annotations
 
-import json
-import sys
-
-from benchmarks.clusters import COPIES, FRAGMENTS, add_minio_host
-from benchmarks.peers import stores
-from benchmarks.peers.setups import Setup, setup_rows
+from benchmarks.clusters import COPIES, FRAGMENTS
+from benchmarks.peers.setups import cluster, one_node, print_rows, run_suite
 from benchmarks.peers.work import HUGE, LARGE, MEDIUM, SMALL, Work
 from benchmarks.report import Row
-from benchmarks.sandbox import sandboxed_rows
 
 SETUPS = (
-    Setup(
-        "one node",
-        (),
-        False,
-        (stores.Peer("MinIO", stores.run_minio), stores.Peer("Garage", stores.run_garage)),
-        (
-            Work("HEAD", SMALL, 1, 2),
-            Work("HEAD", SMALL, 32, 3),
-            Work("GET", SMALL, 32, 6),
-            Work("GET", MEDIUM, 32, 3),
-            Work("GET", LARGE, 1, 1.5),
-            Work("GET", HUGE, 1, 1.5),
-        ),
+    one_node(
+        Work("HEAD", SMALL, 1, 2),
+        Work("HEAD", SMALL, 32, 3),
+        Work("GET", SMALL, 32, 6),
+        Work("GET", MEDIUM, 32, 3),
+        Work("GET", LARGE, 1, 1.5),
+        Work("GET", HUGE, 1, 1.5),
     ),
-    Setup(
-        COPIES.name,
-        ("--nodes", str(COPIES.nodes), "--policy", COPIES.policy),
-        True,
-        (COPIES.peer,),
-        (Work("HEAD", SMALL, 32, 3), Work("GET", MEDIUM, 32, 2)),
-    ),
-    Setup(
-        FRAGMENTS.name,
-        ("--nodes", str(FRAGMENTS.nodes), "--policy", FRAGMENTS.policy),
-        False,
-        (FRAGMENTS.peer,),
-        (Work("GET", LARGE, 1, 1.4), Work("GET", HUGE, 1, 1.1)),
-    ),
+    cluster(COPIES, Work("HEAD", SMALL, 32, 3), Work("GET", MEDIUM, 32, 2), uses_tls=True),
+    cluster(FRAGMENTS, Work("GET", LARGE, 1, 1.4), Work("GET", HUGE, 1, 1.1), uses_tls=False),
 )
 
 
 def run(quick: bool) -> list[Row]:
     """Measure; a quick run has one round instead of five."""
-    stores.install()
-    return sandboxed_rows(__name__, *(["--quick"] if quick else []))
+    return run_suite(__name__, quick)
 
 
 if __name__ == "__main__":
-    add_minio_host()
-    print(json.dumps([row for setup in SETUPS for row in setup_rows(setup, "--quick" in sys.argv)]))
+    print_rows(SETUPS)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import sys
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
 from pathlib import Path
@@ -11,6 +12,7 @@ from typing import NamedTuple
 
 import boto3
 
+from benchmarks import clusters
 from benchmarks.cloud import Cloud
 from benchmarks.load import HOST
 from benchmarks.peers import stores
@@ -18,6 +20,7 @@ from benchmarks.peers.client import BUCKET
 from benchmarks.peers.contest import Contest
 from benchmarks.peers.work import Work
 from benchmarks.report import Row
+from benchmarks.sandbox import sandboxed_rows
 from benchmarks.signing import REGION, Signer
 
 
@@ -29,6 +32,31 @@ class Setup(NamedTuple):
     uses_tls: bool
     peers: Sequence[stores.Peer]
     works: Sequence[Work]
+
+
+def one_node(*works: Work) -> Setup:
+    """Return a single node with default settings, against MinIO and Garage."""
+    peers = (stores.Peer("MinIO", stores.run_minio), stores.Peer("Garage", stores.run_garage))
+    return Setup("one node", (), False, peers, works)
+
+
+def cluster(shape: clusters.Setup, *works: Work, uses_tls: bool) -> Setup:
+    """Return a cluster of `benchmarks.clusters` with other loads."""
+    flags = ("--nodes", str(shape.nodes), "--policy", shape.policy)
+    return Setup(shape.name, flags, uses_tls, (shape.peer,), works)
+
+
+def run_suite(module: str, quick: bool) -> list[Row]:
+    """Install the peers, and run a module that calls `print_rows` in a sandbox."""
+    stores.install()
+    return sandboxed_rows(module, *(["--quick"] if quick else []))
+
+
+def print_rows(setups: Sequence[Setup]) -> None:
+    """Measure inside the sandbox, and print the rows as JSON."""
+    clusters.add_minio_host()
+    quick = "--quick" in sys.argv
+    print(json.dumps([row for setup in setups for row in _rows(setup, quick)]))
 
 
 def iam_signer(cloud: Cloud) -> Signer:
@@ -45,7 +73,7 @@ def iam_signer(cloud: Cloud) -> Signer:
     return Signer(key["AccessKeyId"], key["SecretAccessKey"], cloud.port)
 
 
-def setup_rows(setup: Setup, quick: bool) -> Iterator[Row]:
+def _rows(setup: Setup, quick: bool) -> Iterator[Row]:
     """Start the stores, and yield the rows of the setup's loads."""
     with ExitStack() as stack:
         folder = Path(stack.enter_context(TemporaryDirectory()))
