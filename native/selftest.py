@@ -96,8 +96,12 @@ def self_test(kernels: Kernels = KERNELS) -> None:
 
 
 def _test_md5(kernels: Kernels) -> None:
-    """Hash pieces of different lengths together, which takes every number of lanes."""
-    pairs = [(Md5(), _PATTERN[lane : 70 * (lane + 1)]) for lane in range(LANES)]
+    """Hash pieces of different lengths together, which takes every number of lanes.
+
+    The last goes on alone for more than eight blocks, because a single stream has its own kernel.
+    """
+    pairs = [(Md5(), _PATTERN[lane : 70 * (lane + 1)]) for lane in range(LANES - 1)]
+    pairs.append((Md5(), _PATTERN[:1700]))
     beside = [(md5.add_sha256(), piece) for md5, piece in pairs[1::2] if CAN_SHA256]
     update_together(pairs)
     separate = [(SeparateSha256(), piece) for _, piece in pairs]

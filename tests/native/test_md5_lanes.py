@@ -11,7 +11,7 @@ import native.md5
 from atoll import cohort
 from atoll.world import real_world
 from native.dispatch import Level, supported_levels
-from native.md5 import LANES, Md5, update_together
+from native.md5 import LANES, Md5, SeparateSha256, update_together
 from storage.proxy.payloads import hashing
 from storage.proxy.payloads.hashing import Hashes, HashLanes, hash_together
 from tests.atoll.fairness.test_priority import start_in_order
@@ -29,6 +29,18 @@ def test_any_pieces_in_any_company(level, monkeypatch):
         for one, piece in pairs:
             twins[one].update(piece)
             assert one.hexdigest() == twins[one].hexdigest()
+
+
+@pytest.mark.parametrize("level", supported_levels())
+def test_a_single_sha256_of_any_length_and_alignment(level, monkeypatch):
+    monkeypatch.setattr(native.md5, "LEVEL", level)
+    data = memoryview(Random(4).randbytes(4000))
+    for size_bytes in range(0, 2000, 31):
+        first, second = data[size_bytes % 64 :][:size_bytes], data[size_bytes : size_bytes + 1100]
+        digest = SeparateSha256()
+        for piece in (first, second):
+            update_together([(digest, piece)])
+        assert digest.digest() == hashlib.sha256(bytes(first) + second).digest()
 
 
 @pytest.mark.parametrize("is_native", sorted({False, native.md5.CAN_SHA256}))

@@ -14,9 +14,26 @@ typedef uint32_t lanes __attribute__((vector_size(4 * LANES)));
 #include <immintrin.h>
 
 #define AVX2 __attribute__((target("avx2")))
+#define AVX2_INLINE AVX2 __attribute__((always_inline)) static inline
+
+/*
+ * AVX-512 VL rotates, and combines three inputs, with one instruction each. Hashes use it at
+ * LEVEL_AVX2 too, because the CPUs that have it but no SHA instructions also lack GFNI. Vectors
+ * stay at 256 bits, since wider ones would lower the clock rate of those CPUs.
+ */
+#if defined(__clang__)
+#define AVX512VL __attribute__((target("avx512f,avx512vl")))
+#else
+#define AVX512VL __attribute__((target("avx512f,avx512vl,prefer-vector-width=256")))
+#endif
+
+static inline int has_avx512vl(void)
+{
+    return __builtin_cpu_supports("avx512f") && __builtin_cpu_supports("avx512vl");
+}
 
 /* Loads four words of each stream, so that words[w] has word w of all of them. */
-AVX2 static inline void load_across(lanes *words, const uint8_t *const *streams, size_t at)
+AVX2_INLINE void load_across(lanes *words, const uint8_t *const *streams, size_t at)
 {
     __m256i rows[4];
     for (int row = 0; row < 4; row++)

@@ -71,8 +71,8 @@ static void md5_one(uint32_t *kept, const uint8_t *data, size_t blocks)
 
 #include "kernels/sha256.h"
 
-AVX2 static void md5_avx2(size_t count, struct hash_state *const *states,
-                          const uint8_t *const *data, size_t blocks)
+AVX2_INLINE void md5_lanes(size_t count, struct hash_state *const *states,
+                           const uint8_t *const *data, size_t blocks)
 {
     const uint8_t *streams[LANES];
     lanes state[4], words[BLOCK_WORDS];
@@ -89,6 +89,18 @@ AVX2 static void md5_avx2(size_t count, struct hash_state *const *states,
     for (size_t lane = 0; lane < count; lane++)
         for (int word = 0; word < 4; word++)
             states[lane]->md5[word] = state[word][lane];
+}
+
+AVX2 static void md5_avx2(size_t count, struct hash_state *const *states,
+                          const uint8_t *const *data, size_t blocks)
+{
+    md5_lanes(count, states, data, blocks);
+}
+
+AVX512VL static void md5_avx512vl(size_t count, struct hash_state *const *states,
+                                  const uint8_t *const *data, size_t blocks)
+{
+    md5_lanes(count, states, data, blocks);
 }
 
 SHA static void md5_with_sha256(struct hash_state *kept, const uint8_t *data, size_t blocks)
@@ -147,7 +159,7 @@ void md5_blocks(int level, size_t count, struct hash_state *const *states,
 {
 #if defined(__x86_64__)
     if (level >= LEVEL_AVX2 && count > 1) {
-        md5_avx2(count, states, data, blocks);
+        (has_avx512vl() ? md5_avx512vl : md5_avx2)(count, states, data, blocks);
         sha256_in_pairs(count, states, data, blocks);
         return;
     }
