@@ -90,7 +90,7 @@ class Rig(NamedTuple):
         """Detach a volume until all its data is in objects; return its new URI."""
         trio.run(self.client.detach, name, "bench")
         deadline_s = time.monotonic() + CLOSE_S_MAX
-        while any(self.cloud.data.glob(f"devices/*/open/*+{name}+*")):
+        while any(self.cloud.data.glob(f"**/devices/*/open/*+{name}+*")):
             if time.monotonic() > deadline_s:
                 raise TimeoutError(f"{name} still has open segments after {CLOSE_S_MAX} s")
             time.sleep(REST_S)
@@ -172,11 +172,16 @@ def measure(rig: Rig, uri: str, load: Load) -> float:
     """Return requests a second."""
     rig.rest()
     rig.write_back(evicts=not load.is_cached)
+    return run_load(uri, load, SECONDS)
+
+
+def run_load(uri: str, load: Load, duration_s: float) -> float:
+    """Like `measure`, without waiting for background work first."""
     if load.kind == FORCED:
-        return nbd_client.write(uri, load.depth, SIZE_BYTES, SECONDS)[0]
+        return nbd_client.write(uri, load.depth, SIZE_BYTES, duration_s)[0]
     if load.kind == BATCHED:
-        return nbd_client.read(uri, load.depth, SIZE_BYTES, SECONDS)
-    timed = ("--time_based", f"--runtime={SECONDS * 1000:.0f}ms") if load.is_cached else ()
+        return nbd_client.read(uri, load.depth, SIZE_BYTES, duration_s)
+    timed = ("--time_based", f"--runtime={duration_s * 1000:.0f}ms") if load.is_cached else ()
     job = (f"--rw={load.kind}", f"--bs={load.block}", f"--iodepth={load.depth}")
     return fio(uri, *job, f"--size={SIZE_BYTES}", *timed)
 

@@ -55,13 +55,15 @@ class Work(NamedTuple):
         """Return the requests a second that a store answers."""
         return self.do(client, turn).per_s
 
-    def do(self, client: Client, turn: int, under: Sequence[str] = ()) -> Answered:
+    def do(
+        self, client: Client, turn: int, under: Sequence[str] = (), duration_s: float = DURATION_S
+    ) -> Answered:
         """Prepare, run the load that counts under a command such as a profiler, and tidy up."""
         if self.method in ("GET", "HEAD") and self.size.stored:
             heads = client.sign(self.method, self.size.stored_names())
             client.send(heads, self.connections)  # brings every object into its caches
             heads *= READS_MAX // len(heads)
-            return client.send(heads, self.connections, duration_s=DURATION_S, under=under)
+            return client.send(heads, self.connections, duration_s=duration_s, under=under)
         size_bytes = self.size.size_bytes
         prefix = f"{self.method}-{size_bytes}-{self.connections}-{turn}"
         names = [f"{prefix}-{number}" for number in range(self.size.written)]
@@ -70,11 +72,11 @@ class Work(NamedTuple):
         else:
             connections = 32 if self.method == "DELETE" or self.size is COLD else self.connections
             heads = client.sign("PUT", names, size_bytes)
-            answered = client.send(heads, connections, size_bytes, DURATION_S, under)
+            answered = client.send(heads, connections, size_bytes, duration_s, under)
         written = names[: answered.requests]
         if self.method == "DELETE":
             heads = client.sign("DELETE", written)
-            return client.send(heads, self.connections, duration_s=DURATION_S, under=under)
+            return client.send(heads, self.connections, duration_s=duration_s, under=under)
         if self.size is COLD:
             client.evict()
         if self.method == "GET":

@@ -4,6 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from benchmarks import against
 from benchmarks.load import RefusedRequestError
 from benchmarks.peers import contest
 from benchmarks.peers.client import Answered
@@ -54,3 +55,18 @@ def test_a_bucket_may_be_created_by_a_request_that_failed(monkeypatch, tmp_path)
     monkeypatch.setattr(contest, "exchange", exchange)
     contest.filled(SimpleNamespace(port=0, head=lambda *_: b""), tmp_path, sizes=())
     assert errors == []
+
+
+@pytest.mark.parametrize(
+    ("ratios", "duration_s", "rounds"),
+    [([1.0], 60, 6), ([0.9], 60, 6), ([1.0, 0.9, 1.0], 60, 16), ([1.0, 0.9], 0, 1)],
+)
+def test_a_row_near_its_limit_gets_more_rounds(ratios, duration_s, rounds):
+    def measure(side, number):
+        order.append(side)
+        return 1.0 if side else ratios[number % len(ratios)]
+
+    order = []
+    ours, theirs = against.alternate(measure, float, duration_s)
+    assert len(ours) == len(theirs) == rounds
+    assert order == ([0, 1, 1, 0] * rounds)[: 2 * rounds]
