@@ -261,7 +261,8 @@ class RealBlockFile(RealFile):
 
     def start_write_back(self) -> None:
         """See sync_file_range(2). An error is reported by the next sync."""
-        _libc.sync_file_range(self._fd, 0, 0, _SYNC_FILE_RANGE_WRITE)
+        if not WRITE_STEPS.is_requested:  # the next step's sync would have to flush it all
+            _libc.sync_file_range(self._fd, 0, 0, _SYNC_FILE_RANGE_WRITE)
 
     def free(self, offset: int, size_bytes: int) -> None:
         """Punch a hole."""

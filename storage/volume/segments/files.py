@@ -158,6 +158,12 @@ class Writable:
         """Let the mirrors' syncs decide `may_block`, for a home copy that is never synced."""
         self._work.record_latency(self, 1, duration_s)
 
+    async def start_write_back(self) -> None:
+        """Have the disk start on what is written; this makes nothing durable."""
+        self.check()
+        with self._using("write"):
+            await self._work.sync(self.file.start_write_back)
+
     async def sync(self, *, is_urgent: bool = False, new_blocks: range = range(0)) -> None:
         """Make all writes durable; if urgent, maybe in the event loop. On cancel: it is done."""
         self.check()
@@ -166,11 +172,10 @@ class Writable:
         with self._using("sync"):
             if blocks:
                 self.file.sync()
-            elif len(new_blocks) > PIECE_BLOCKS:
-                span = self._layout.block_offset(new_blocks.start), len(new_blocks) * BLOCK_BYTES
-                await self._work.sync(partial(self.file.sync_bulk, *span))
             else:
-                await self._work.sync(self.file.sync)
+                span = self._layout.block_offset(new_blocks.start), len(new_blocks) * BLOCK_BYTES
+                bulk, is_bulk = partial(self.file.sync_bulk, *span), len(new_blocks) > PIECE_BLOCKS
+                await self._work.sync(bulk if is_bulk else self.file.sync)
             self.note_syncs(index, 1, trio.current_time() - begin_s)
 
     def fence(self, reason: str) -> None:

@@ -299,7 +299,7 @@ class OpenSegment:
 
     async def _sync_home(self, home: _Follower) -> None:
         while True:
-            await self._work.until(lambda: home.synced < self._wanted or self.is_ended)
+            await self._write_back_until_sync(home)
             count = self.count
             if home.synced == count:
                 return
@@ -314,6 +314,24 @@ class OpenSegment:
                 self._record_lag(home, began_s, has_synced=True)
             home.synced = count
             self._count_synced()
+
+    async def _write_back_until_sync(self, home: _Follower) -> None:
+        """Keep the home disk in step with the mirrors, or it would idle until the next sync."""
+
+        def needs_sync() -> bool:
+            return home.synced < self._wanted or self.is_ended
+
+        def is_behind() -> bool:
+            return self._width > 1 and self.count - max(started, home.synced) >= PIECE_BLOCKS
+
+        started = 0
+        while True:
+            await self._work.until(lambda: needs_sync() or is_behind())
+            if needs_sync():
+                return
+            started = self.count
+            with suppress(FailedError):  # the sync reports it
+                await self.home.start_write_back()
 
     def _count_synced(self) -> None:
         counts = sorted((one.synced for one in self._followers if one.is_listed), reverse=True)
