@@ -36,8 +36,9 @@ from benchmarks.report import Comparison, Row, ratio_row
 RATIO_MIN = 0.95
 ROUND_S = 0.3
 LEAD = 6
-ROW_S_MAX = 25.0
-COPIED_ROW_S_MAX = 60.0
+ROW_S_MAX = 15.0
+COPIED_ROW_S_MAX = 40.0
+"""These limits keep a whole run at about ten minutes."""
 SLICE_BYTES, SLICES = 64 * MIB, 8
 ON_ONE_NODE = (
     *(
