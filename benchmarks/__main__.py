@@ -44,6 +44,7 @@ SUITES = (
     "disks.syncs",
     "disks.tombstones",
     "writes",
+    "writes_interpreted",
     "disks.throttled",
     "disks.aging",
     "disks.memory",
