@@ -166,8 +166,8 @@ def _volume_rows(release: str, programs: Sequence[Path], row_s: float) -> Iterat
 def _copied_volume_rows(release: str, programs: Sequence[Path], row_s: float) -> Iterator[Row]:
     """A round writes and flushes the next slice of a volume.
 
-    Before each pass over the volume, its segments are closed. That is not timed, but it decides
-    whether the writes go to reused files.
+    Before each pass over the volume, its segments are closed, which decides whether the writes go
+    to reused files. Only the last row includes that time; its rounds write the whole volume.
     """
     with ExitStack() as stack:
         pool = stack.enter_context(ThreadPoolExecutor())
@@ -186,6 +186,16 @@ def _copied_volume_rows(release: str, programs: Sequence[Path], row_s: float) ->
 
         for name, flags in COPIED_LOADS.items():
             yield _volume_row(f"volume, 3 copies: {name}", release, partial(measure, flags), row_s)
+        uris[:] = pool.map(lambda rig: rig.close_segments("v"), rigs)
+
+        def measure_until_closed(side: int, _turn: int) -> float:
+            began_s = time.monotonic()
+            volume.fio(uris[side], *job)
+            uris[side] = rigs[side].close_segments("v")
+            return SLICES * SLICE_BYTES / MIB / (time.monotonic() - began_s)
+
+        name = "volume, 3 copies: 1 MiB writes/s, until their segments are closed"
+        yield _volume_row(name, release, measure_until_closed, row_s)
 
 
 def _volume_row(name: str, release: str, measure: Callable[[int, int], float], row_s: float) -> Row:
