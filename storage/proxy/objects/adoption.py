@@ -87,7 +87,9 @@ async def _complete(
         raise UnavailableError(f"only {len(locations)} devices have a file of {record.name}")
     source = replicas[next(iter(locations))]
     targets = [replicas[number] for number in voters if number not in locations]
-    await add_copies(name, record, source, targets, locations, len(voters))  # replication retries
+    for failure in await add_copies(name, record, source, targets, locations, len(voters)):
+        if isinstance(failure, UnavailableError):  # after other failures, replication retries
+            raise failure
     return locations
 
 

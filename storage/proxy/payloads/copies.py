@@ -145,10 +145,8 @@ async def add_copies(
 ) -> list[Exception]:
     """Copy a published file until `locations` has `count` entries; return the devices' failures.
 
+    An UnavailableError among them means that the source's file may be lost or damaged.
     It gives up after `CATCH_UP_S_MAX`. On cancel: some targets may have the file.
-
-    Raises:
-        UnavailableError: the source's file is lost or damaged.
     """
     stored = record._replace(location=locations[source.number])
     failures: list[Exception] = []
@@ -162,8 +160,10 @@ async def add_copies(
                 failures.append(error)
                 continue
             if location is None:
-                raise UnavailableError(f"device {source.number} has lost the file of {record.name}")
-            locations[target.number] = location
+                route = f"from device {source.number} to device {target.number}"
+                failures.append(UnavailableError(f"cannot copy {record.name} intact {route}"))
+            else:
+                locations[target.number] = location
     return failures
 
 
