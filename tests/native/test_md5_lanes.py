@@ -110,6 +110,20 @@ async def test_quiet_accounts_get_all_lanes_but_one(autojump_clock, monkeypatch)
     assert turns == ["a", "ABCDEFGb", "Hcdefghi", "j"]
 
 
+async def test_a_failed_cohort_fails_all_of_its_uploads(monkeypatch):
+    lanes = HashLanes(real_world().threads)
+    monkeypatch.setattr(hashing, "_update_others", Mock(side_effect=MemoryError))
+
+    async def upload():
+        cohort.join(4)
+        with pytest.raises(RuntimeError, match="could not be hashed"):
+            await lanes.update_in_cohort(Hashes(), memoryview(b"piece"))
+
+    async with trio.open_nursery() as nursery:
+        for _ in range(4):
+            nursery.start_soon(upload)
+
+
 async def test_a_failed_turn_fails_all_of_its_uploads(monkeypatch):
     lanes, failures = HashLanes(real_world().threads), []
     monkeypatch.setattr(hashing, "LEVEL", Level.AVX2)

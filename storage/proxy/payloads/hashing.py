@@ -60,6 +60,11 @@ class Hashes:
         self.is_skipped = False
         self.has_failed = False
 
+    def check(self) -> None:
+        """Raise RuntimeError if a turn has failed."""
+        if self.has_failed:
+            raise RuntimeError("the upload could not be hashed")
+
     def skip(self, token: bytes) -> None:
         """Hash a unique token instead of the body, whose ETag only has to tell versions apart."""
         self.md5.update(token)
@@ -90,6 +95,12 @@ def hash_together(pairs: Sequence[tuple[Hashes, memoryview]]) -> None:
     _update_others(pairs)
 
 
+def _fail(pairs: Sequence[tuple[Hashes, memoryview]], error: Exception) -> None:
+    log.error("cannot hash uploads", error)
+    for hashes, _ in pairs:
+        hashes.has_failed = True
+
+
 def _update_sha256(pairs: Sequence[tuple[Hashes, memoryview]]) -> None:
     update_together([(one.sha256, piece) for one, piece in pairs if one.sha256 is not None])
 
@@ -117,8 +128,12 @@ class HashLanes:
         self._small.append((hashes, piece))
         await keep_step()
         pairs, self._small = self._small, []
-        for start in range(0, len(pairs), LANES):
-            hash_together(pairs[start : start + LANES])
+        try:
+            for start in range(0, len(pairs), LANES):
+                hash_together(pairs[start : start + LANES])
+        except Exception as error:
+            _fail(pairs, error)
+        hashes.check()
 
     async def update(self, hashes: Hashes, piece: memoryview) -> None:
         """Add a piece in a thread. On cancel: these hashes are of no use any more; others are."""
@@ -134,8 +149,7 @@ class HashLanes:
         finally:
             self._waiting.pop(hashes, None)
             self._urgent.discard(hashes)
-        if hashes.has_failed:
-            raise RuntimeError("the upload could not be hashed")
+        hashes.check()
 
     def _urgent_first(self) -> dict[Hashes, memoryview]:
         """Return the waiting pieces, reordered. One lane is left to the oldest, so none starves."""
@@ -153,9 +167,7 @@ class HashLanes:
                 try:
                     await self._hash(pairs)
                 except Exception as error:  # such as a thread that cannot be started
-                    log.error("cannot hash uploads", error)
-                    for hashes, _ in pairs:
-                        hashes.has_failed = True
+                    _fail(pairs, error)
             self._was_shared = len(self._waiting) > 1
             for hashes, _ in pairs:
                 self._waiting.pop(hashes, None)
