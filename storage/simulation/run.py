@@ -49,6 +49,7 @@ from storage.simulation.stalls import Stalls
 from storage.simulation.transitions import Transitions
 from storage.simulation.trash_watch import TrashWatch
 from storage.simulation.workload import Client, count_clients, draw_mixture
+from storage.simulation.write_revocations import WriteRevocations
 from storage.simulation.write_shortcuts import WriteShortcuts
 from storage.simulation.wrong_rows import AuditWatch, WrongRows
 
@@ -101,6 +102,7 @@ ACTIVITIES: tuple[type[Activity], ...] = (
     WriteShortcuts,
     Priorities,
     Adoptions,
+    WriteRevocations,
 )
 """All that a run may have besides its plain clients, machine faults and device operators."""
 

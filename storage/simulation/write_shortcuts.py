@@ -28,7 +28,7 @@ class WriteShortcuts(Activity):
 
     @classmethod
     def is_wanted(cls, run: RunContext) -> bool:
-        """Return true for a share of the runs on one machine; no others have these shortcuts."""
+        """Return true for a share of the runs on one machine, where early writes are usual."""
         return run.cluster.shape.nodes == 1 and run.draws("write shortcuts", SHARE)
 
     async def background(self) -> None:
