@@ -28,6 +28,7 @@ PUBLISHED = (  # short suites first, so that a broken setup fails early
     "peers",
     "native_reads",
     "writes",
+    "writes_interpreted",
     "disks.throttled",
     "disks.aging",
     "disks.space",
