@@ -23,7 +23,7 @@ PAGE: Final = 128
 
 
 class StaleFlags:
-    """Goes round the container records of a node's devices."""
+    """Cycles through the container records of a node's devices."""
 
     def __init__(self, site: Site, indexes: Sequence[Index]) -> None:
         self._site = site

@@ -18,6 +18,7 @@ from storage.model.timestamp import DRIFT_MS_MAX
 from storage.replica import reads
 from storage.replica.interface import Replica
 from storage.sites.site import Site
+from storage.sites.versions import subject_of
 
 PAGE: Final = 512
 
@@ -41,7 +42,7 @@ async def _read_page(
     """Return a device's next versions, and where its following page starts; empty at the end."""
     entries: list[Due] = await replica.read(reads.DUE_FROM, until_s, PAGE, starts[replica.number])
     subjects = [
-        Subject(record.account, record.container, record.name, record.version_id)
+        subject_of(record)
         for due in entries
         if due.kind == DueKind.LIST_NAME
         for record in await replica.read(reads.RECORDS, due.subject[:PREFIX_SIZE_BYTES])

@@ -102,7 +102,7 @@ int block_channel_connect(struct block_channel *channel, struct connection *conn
 /* Fails the requests in flight. Errors of the connection do that, too. */
 void block_channel_disconnect(struct block_channel *channel);
 
-/* Whether requests that were given up still await their responses. New ones fail until then. */
+/* Whether requests that were given up still await their responses. New ones fail until those arrive. */
 int block_channel_is_stalled(const struct block_channel *channel);
 
 /* Queues a request, which block_read_settle later settles. Returns 0 or -1. */

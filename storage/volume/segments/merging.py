@@ -12,7 +12,7 @@ from typing import Final
 import numpy as np
 import trio
 
-from native.volume import BLOCK_BYTES, BLOCKS_MAX, PAGE_WORDS, SEGMENT_SHIFT, Marks
+from native.volume import BLOCKS_MAX, PAGE_WORDS, SEGMENT_SHIFT, Marks
 from storage.volume.catalog.register import Register
 from storage.volume.segments.layout import number_of
 from storage.volume.segments.reading import Reader, Readers
@@ -28,9 +28,8 @@ async def find_strays(readers: Readers, register: Register) -> list[int]:
     family, copies = register.family, readers.copies
     reader, blocks_max = readers.of(family), copies.layout.blocks * SMALL_SHARE_MAX
     stored = await copies.cluster.segments.listing(f"{family}/")
-    small = {
-        number_of(one.name) for one in stored if one.size_bytes // BLOCK_BYTES - 1 <= blocks_max
-    }
+    blocks_of = copies.layout.stored_blocks
+    small = {number_of(one.name) for one in stored if blocks_of(one.size_bytes) <= blocks_max}
     if len(small) >= SEGMENTS_MIN:
         small = await _used(reader, [register.root], small)
     if len(small) >= SEGMENTS_MIN:
