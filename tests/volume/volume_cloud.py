@@ -50,7 +50,7 @@ class VolumeCloud(RunningCloud):
 
     def download(self, path: str, target: Path) -> None:
         """Save a response of the Image API to a file."""
-        request = Request(f"{self._urls['image']}/{path}", headers=self._headers)
+        request = Request(f"{self.urls['image']}/{path}", headers=self.headers)
         with urlopen(request, timeout=PATIENCE_S) as response, target.open("wb") as file:
             shutil.copyfileobj(response, file)
 
