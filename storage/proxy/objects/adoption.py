@@ -22,7 +22,7 @@ from storage.model.timestamp import ZERO, Timestamp
 from storage.proxy.agreement.name import Name
 from storage.proxy.agreement.quorum import majority
 from storage.proxy.engine import Condition, Versioning
-from storage.proxy.payloads.copies import Copies, add_copies, is_refusal
+from storage.proxy.payloads.copies import Copies, NoIntactCopyError, add_copies, is_refusal
 from storage.proxy.registers.records import Records
 from storage.replica.interface import Replica
 
@@ -88,7 +88,7 @@ async def _complete(
     source = replicas[next(iter(locations))]
     targets = [replicas[number] for number in voters if number not in locations]
     for failure in await add_copies(name, record, source, targets, locations, len(voters)):
-        if isinstance(failure, UnavailableError):  # after other failures, replication retries
+        if isinstance(failure, NoIntactCopyError):  # after other failures, replication retries
             raise failure
     return locations
 

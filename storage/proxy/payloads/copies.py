@@ -62,6 +62,10 @@ class Spread(Protocol):
         """Discard the files that are not published yet. Call this last, after a success too."""
 
 
+class NoIntactCopyError(UnavailableError):
+    """A copy failed although both devices answered, so its source may be lost or damaged."""
+
+
 class Copies:
     """Writes whole copies of a payload to several devices; a majority is enough."""
 
@@ -145,7 +149,6 @@ async def add_copies(
 ) -> list[Exception]:
     """Copy a published file until `locations` has `count` entries; return the devices' failures.
 
-    An UnavailableError among them means that the source's file may be lost or damaged.
     It gives up after `CATCH_UP_S_MAX`. On cancel: some targets may have the file.
     """
     stored = record._replace(location=locations[source.number])
@@ -161,7 +164,7 @@ async def add_copies(
                 continue
             if location is None:
                 route = f"from device {source.number} to device {target.number}"
-                failures.append(UnavailableError(f"cannot copy {record.name} intact {route}"))
+                failures.append(NoIntactCopyError(f"cannot copy {record.name} intact {route}"))
             else:
                 locations[target.number] = location
     return failures
