@@ -1,4 +1,4 @@
-"""A client that writes through every worker without pause, and an owner who takes its right away.
+"""A client that writes through every worker without pause, and an owner who revokes that right.
 
 The client is fast enough to get write grants and leases on the bucket's record. It deletes a name
 that does not exist, which is authorized like any write but stores nothing.

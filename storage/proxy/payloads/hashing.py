@@ -50,7 +50,7 @@ class Hashes:
         md5: for the ETag.
         sha256: set if a SHA-256 needs a pass of its own.
         others: get each piece right after the MD5, in the same thread.
-        has_failed: whether a turn failed that may have added a piece to only some of them.
+        has_failed: whether hashing failed, so that some of them may lack a piece.
     """
 
     def __init__(self) -> None:
@@ -61,7 +61,7 @@ class Hashes:
         self.has_failed = False
 
     def check(self) -> None:
-        """Raise RuntimeError if a turn has failed."""
+        """Raise RuntimeError if hashing has failed."""
         if self.has_failed:
             raise RuntimeError("the upload could not be hashed")
 
