@@ -128,7 +128,8 @@ def put_row(txn: Transaction, ask: PutRow) -> Decision:
         return Decision(Outcome(Status.AHEAD))
     is_account = ask.owner_hash == ask.account_hash
     owner = (read_account if is_account else read_container)(txn.batch, ask.owner_hash)
-    if owner is None or not (owner.alive or ask.row.deleted):
+    # A deleted account still needs its listing: for the reaper, and in case it is created again.
+    if owner is None or not (is_account or owner.alive or ask.row.deleted):
         return Decision(Outcome(Status.GONE))
     if not (is_account or ask.row.deleted) and txn.banned_since(ask.owner_hash) > owner.created:
         return Decision(Outcome(Status.BANNED))

@@ -23,7 +23,8 @@ class AccountRecord(NamedTuple):
     """An account's configuration, in one generation: a creation after a deletion begins a new one.
 
     Attributes:
-        id: the prefix of its rows' keys; each generation has another id.
+        id: the prefix of its rows' keys. With `storage.model.features.KEPT_LISTINGS`, the next
+            generation keeps it.
         generation: from 1; creating the account after a deletion begins the next one.
         created: timestamp of the creation.
         changed: timestamp of the last change of metadata.
@@ -59,12 +60,13 @@ class AccountRecord(NamedTuple):
 def merge_accounts(one: AccountRecord, other: AccountRecord) -> AccountRecord:
     """Merge two records of one name. The result does not depend on order or repetition.
 
-    The later generation wins. Within one generation, each field only grows, and writers that
-    created it at the same time created the same one.
+    The later generation wins. Within one generation, each field moves in one direction only.
+    Writers that create it at the same time choose the same id, except while an upgrade finishes.
     """
     if one.generation != other.generation:
         return max(one, other, key=lambda record: record.generation)
     return one._replace(
+        id=min(one.id, other.id),
         created=min(one.created, other.created),
         changed=max(one.changed, other.changed),
         deleted=max(one.deleted, other.deleted),

@@ -97,6 +97,10 @@ TRASH = ReleaseFeature("trash", "0.5.0", Scope.CLUSTER, "restores from the trash
 """Devices keep what `storage.model.trash` describes, and take its mutations and reads."""
 BUCKET_IDS = ReleaseFeature("bucket-ids", "0.5.0", Scope.CLUSTER, "hidden containers by bucket id")
 """The node obeys `storage.model.container.NAMING`."""
+KEPT_LISTINGS = ReleaseFeature(
+    "kept-listings", "0.5.0", Scope.CLUSTER, "complete listings of accounts that are created again"
+)
+"""Devices accept reports for deleted accounts, whose next generation keeps their id."""
 REFUNDS = ReleaseFeature("refunds", "0.5.0", Scope.CLUSTER, "quota refunds for deleted parts")
 """The node obeys `storage.model.object.REFUNDED`, and answers `storage.replica.reads.REFUNDS`."""
 GRANTS = ReleaseFeature("grants", "0.5.0", Scope.CLUSTER, "native reads and leases on access keys")

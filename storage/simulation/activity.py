@@ -13,6 +13,9 @@ from storage.simulation.checker import Checker
 from storage.simulation.cluster import Cluster
 from storage.simulation.faults import Commit
 
+SEED_MIN = 1000
+"""New activities start here: tests and planted bugs rely on the exact course of lower seeds."""
+
 
 def draws(seed: int, label: str, share: float) -> bool:
     """Return true for a share of all seeds. Changes to other code do not alter the answer."""

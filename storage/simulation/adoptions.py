@@ -18,10 +18,9 @@ from storage.proxy.payloads.copies import Copies
 from storage.proxy.payloads.fanout import FAILURES
 from storage.proxy.store import Store
 from storage.replica.interface import Replica
-from storage.simulation.activity import Activity, RunContext
+from storage.simulation.activity import SEED_MIN, Activity, RunContext
 from storage.simulation.checker import ViolationError
 from storage.simulation.patches import Patch, Real
-from storage.simulation.priorities import SEED_MIN
 from storage.simulation.workload import NOTE
 
 SHARE = 0.2

@@ -23,7 +23,8 @@ from storage.model.object import (
     Where,
 )
 from storage.model.path import COLLECTION_ID_SIZE_BYTES
-from storage.model.row import Counters, decode_counters, scan_rows
+from storage.model.reserved import is_reserved
+from storage.model.row import Counters, decode_counters, read_row, scan_rows
 from storage.model.sums import Sum, read_sum
 from storage.model.trash import walk_trash
 from storage.model.version_rows import versions_id
@@ -59,6 +60,7 @@ def inspect_cluster(cluster: Cluster, *, may_rot: bool) -> None:
     inspect_indexes(cluster)
     _check_quarantines(cluster)
     _check_weights(cluster)
+    _check_account_listings(cluster)
     for machine in cluster.machines:
         for device in machine.devices:
             _inspect_device(machine, device, may_rot)
@@ -221,6 +223,24 @@ def _check_weights(cluster: Cluster) -> None:
             if is_relieved and 0 < weight < WEIGHT:
                 continue  # the keeper has lowered it, and only an operator raises it again
             expect(weight == WEIGHT, f"device {number} has weight {weight} instead of {WEIGHT}")
+
+
+def _check_account_listings(cluster: Cluster) -> None:
+    """Check that each living account lists all its containers, even if it was created again."""
+    names = set[tuple[str, str]]()
+    for machine in cluster.machines:
+        for device in machine.devices:
+            with machine.indexes[device].snapshot() as snapshot:
+                records = (read_container(snapshot, key) for key, _ in _all(snapshot, CONTAINERS))
+                names |= {(one.account, one.name) for one in records if one and one.alive}
+    for account_name, name in sorted(names):
+        name_hash = cluster.hasher(account_name)
+        device = cluster.placement.account(name_hash)[0]
+        with cluster.machine_of(device).indexes[device].snapshot() as snapshot:
+            account = read_account(snapshot, name_hash)
+            if account is not None and account.alive and not is_reserved(name):
+                row = read_row(snapshot, account.id, name.encode())
+                expect(row is not None and not row.deleted, f"{account_name} does not list {name}")
 
 
 def _check_quarantines(cluster: Cluster) -> None:

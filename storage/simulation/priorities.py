@@ -16,15 +16,13 @@ import trio
 
 from atoll.fairness.priority import Overtaking, prioritized, request_priority
 from storage.proxy.agreement.commits import Commits
-from storage.simulation.activity import Activity, RunContext
+from storage.simulation.activity import SEED_MIN, Activity, RunContext
 from storage.simulation.checker import ViolationError
 from storage.simulation.patches import Patch, Real
 from storage.simulation.process import Process
 from storage.writer.client import CommitResult, DiskClient
 
 SHARE = 0.2
-SEED_MIN = 1000
-"""Tests and planted bugs rely on the exact course of lower seeds."""
 REQUEST_SHARE = 0.5
 LOSS_SHARE = 0.2
 """The share of commits before which a request loses its priority."""

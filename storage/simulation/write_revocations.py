@@ -11,12 +11,11 @@ from contextlib import suppress
 
 import trio
 
-from storage.simulation.activity import RunContext
+from storage.simulation.activity import SEED_MIN, RunContext
 from storage.simulation.checker import ViolationError
 from storage.simulation.doors.exchange import ACCOUNT as GUEST
 from storage.simulation.doors.exchange import Answer
 from storage.simulation.machine import S3, Worker
-from storage.simulation.priorities import SEED_MIN
 from storage.simulation.procedure import FAILURES, Procedure
 from storage.simulation.tenant import Tenant
 

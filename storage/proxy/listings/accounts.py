@@ -14,6 +14,7 @@ from functools import partial, reduce
 import trio
 
 from atoll.concurrency import gather
+from atoll.features import FeatureGate
 from storage.model.account import RECORD_VERSION, AccountRecord, merge_accounts
 from storage.model.collections import Collections
 from storage.model.errors import (
@@ -22,6 +23,7 @@ from storage.model.errors import (
     StoreFullError,
     UnavailableError,
 )
+from storage.model.features import KEPT_LISTINGS
 from storage.model.listing import LIMIT_MAX, Entry, Query
 from storage.model.metadata import stamp
 from storage.model.mutation import ClearOutbox, Mutation, PutAccount, PutRow, Status, WithdrawRow
@@ -63,7 +65,9 @@ class Accounts:
         registers: ContainerRegisters,
         containers: Containers,
         lease_terms: LeaseTerms,
+        features: Callable[[], FeatureGate],
     ) -> None:
+        self._features = features
         self._clock = context.clock
         self._hasher = context.hasher
         self._placement = context.placement
@@ -186,12 +190,17 @@ class Accounts:
         else:
             generation = 1 if held is None else held.generation + 1
             own_id = collection_id(self._hasher(account), generation)
+            if held is not None and self._keeps_listings():
+                own_id = held.id  # its rows list the containers that were not reaped yet
             record = AccountRecord(
                 RECORD_VERSION, account, own_id, generation, now, now, ZERO, stamp(values, now)
             )
         await self._write(record)
         if held is not None and any(name.startswith(ACCOUNT_QUOTAS) for name in values):
             await self._let_leases_run_out(account)
+
+    def _keeps_listings(self) -> bool:
+        return self._features().is_active(KEPT_LISTINGS)
 
     async def _let_leases_run_out(self, account: str) -> None:
         if len(self._placement.account(self._hasher(account))) > 1:
@@ -215,7 +224,7 @@ class Accounts:
             await self.update(account, {})
 
     async def delete(self, account: str) -> None:
-        """Mark an account deleted, after collecting all reports: a deleted account takes none."""
+        """Mark an account deleted, after collecting the reports that 0.4.0 would then refuse."""
         held = await self.find(account)
         if held is None:
             raise AccountMissingError(account)
@@ -328,7 +337,9 @@ class Accounts:
             now = self._clock.now()
             record = await self._registers.newest(container_hash)
             account = await self.newest(account_hash)
-            if record is None or account is None or (record.alive and not account.alive):
+            if record is None or account is None:
+                break
+            if record.alive and not account.alive and not self._keeps_listings():
                 break
             row = Row(now, deleted=True, objects=0, policy=record.policy)
             if record.alive:

@@ -6,7 +6,7 @@ from functools import partial
 
 import trio
 
-from storage.simulation.activity import RunContext
+from storage.simulation.activity import SEED_MIN, RunContext
 from storage.simulation.buckets.client import POLICY
 from storage.simulation.buckets.session import NO_BUCKET, Request
 from storage.simulation.buckets.workload import Workload
@@ -78,3 +78,5 @@ class RecreatedAccounts(_Successors):
             keys = [key for key, _ in bucket.objects]  # a stalled reaper has listed these
             await self._fill(client.choose(*keys) if keys and client.chance(0.85) else "")
             await client.pause(REAPER_S_MAX)  # the next deletion would excuse a loss
+        elif client.run.seed >= SEED_MIN:  # without a write that would list the bucket again
+            await client.send(Request("UpdateAccount", "POST", api=SWIFT, is_for_account=True))

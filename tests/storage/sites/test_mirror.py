@@ -213,6 +213,15 @@ async def test_a_write_that_is_listed_after_the_comparison_is_copied(
     assert await b.get("key") == b"data"
 
 
+async def test_a_comparison_finds_what_a_recreated_account_still_has(sites, autojump_clock):
+    a, b = sites
+    await a.put("key")
+    await a.store.delete_account(ACCOUNT)
+    await a.store.update_account(ACCOUNT, {})
+    await b.follow(a)
+    assert await b.get("key") == b"data"
+
+
 async def test_a_comparison_finds_what_a_deleted_account_still_has(sites, autojump_clock):
     a, b = sites
     await a.put("key")
