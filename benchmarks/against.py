@@ -42,30 +42,30 @@ COPIED_ROW_S_MAX = 40.0
 SLICE_BYTES, SLICES = 64 * MIB, 8
 ON_ONE_NODE = (
     *(
-        Work(method, SMALL, connections, None)
+        Work(method, SMALL, connections)
         for method in ("GET", "HEAD", "PUT", "DELETE")
         for connections in (1, 32)
     ),
-    *(Work(method, size, 1, None) for size in (LARGE, HUGE) for method in ("GET", "PUT")),
-    *(Work("PUT", MEDIUM, connections, None) for connections in (1, 32)),
-    Work("PUT", LARGE, 32, None),
+    *(Work(method, size, 1) for size in (LARGE, HUGE) for method in ("GET", "PUT")),
+    *(Work("PUT", MEDIUM, connections) for connections in (1, 32)),
+    Work("PUT", LARGE, 32),
 )
 ON_THREE_NODES = (
-    Work("HEAD", SMALL, 1, None),
-    *(Work(method, size, 32, None) for size in (SMALL, LARGE) for method in ("GET", "PUT")),
+    Work("HEAD", SMALL, 1),
+    *(Work(method, size, 32) for size in (SMALL, LARGE) for method in ("GET", "PUT")),
 )
 SHAPES = (
     ("", (), ON_ONE_NODE),
     ("3 nodes: ", ("--nodes", "3", "--replicas", "3"), ON_THREE_NODES),
-    ("2+2: ", ("--nodes", "4", "--policy", "ec:2+2"), (Work("PUT", LARGE, 1, None),)),
+    ("2+2: ", ("--nodes", "4", "--policy", "ec:2+2"), (Work("PUT", LARGE, 1),)),
 )
 """The start of the rows' names, the flags of `atoll up`, and the loads."""
 VOLUME_LOADS = tuple(
     load for load in volume.LOADS if load.is_cached and load.kind != volume.BATCHED
 )
 COPIED_LOADS = {
-    "1 MiB writes/s, 4 at once": (),
-    "1 MiB writes/s, 4 at once, a flush after 8": ("--fsync=8",),
+    "1 MiB writes/s, queue depth 4": (),
+    "1 MiB writes/s, queue depth 4, a flush after every 8": ("--fsync=8",),
 }
 """The rows of a volume with three copies, and their flags for fio."""
 Measured = TypeVar("Measured")

@@ -73,7 +73,7 @@ def _median(work: Work, client: Client) -> float:
 
 def _small(client: Client, connections: int) -> dict[str, float]:
     client.send(client.sign("PUT", SMALL.stored_names(), SMALL.size_bytes), 4, SMALL.size_bytes)
-    return {one: _median(Work(one, SMALL, connections, 0), client) for one in ("GET", "PUT")}
+    return {one: _median(Work(one, SMALL, connections), client) for one in ("GET", "PUT")}
 
 
 def _by_objects(folder: Path, counts: Sequence[int]) -> Curve:
@@ -91,7 +91,7 @@ def _by_objects(folder: Path, counts: Sequence[int]) -> Curve:
             curve[count] = {
                 "GET": _rate(client, client.sign("GET", names)),
                 "listing": _rate(client, pages),
-                "PUT": _median(Work("PUT", SMALL, USUAL_CONNECTIONS, 0), client),
+                "PUT": _median(Work("PUT", SMALL, USUAL_CONNECTIONS), client),
             }
     return curve
 

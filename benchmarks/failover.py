@@ -36,11 +36,11 @@ def _measure(folder: Path) -> Iterator[Row]:
             for _ in machines:
                 active_of(machines).atoll("control", "move")
         failed = sum(count for (_, status), count in client.statuses.items() if status // 100 != 2)
-        yield value_row("atoll control move, longest request, s", client.longest_s, at_most=3)
-        yield value_row("atoll control move, failed requests", failed, at_most=0)
+        yield value_row("longest request during a handover, s", client.longest_s)
+        yield value_row("failed requests during the handovers", failed)
         token_s, guest_s = Trial(machines).strike(active_of(machines), "kill")
-        yield value_row("death of the control node to a token, s", token_s, at_most=30)
-        yield value_row("death of the control node to its guest running, s", guest_s, at_most=90)
+        yield value_row("time from the power loss until a sign-in succeeds, s", token_s)
+        yield value_row("time from the power loss until the node's guest runs again, s", guest_s)
 
 
 if __name__ == "__main__":

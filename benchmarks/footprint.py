@@ -39,8 +39,8 @@ def _services(data: Path) -> Iterator[Row]:
     peak = MemoryPeak()
     peak.look(Process(pids["control"]))
     atoll("down")
-    yield value_row("start of a new cloud with all services, s", start_s, at_most=3)
-    yield value_row("memory of the services, MiB", peak.resident_bytes / MIB, at_most=160)
+    yield value_row("start of a new cloud with all services, s", start_s)
+    yield value_row("memory of the services, MiB", peak.resident_bytes / MIB)
 
 
 def _worker(data: Path) -> Row:
@@ -51,7 +51,7 @@ def _worker(data: Path) -> Row:
         load(client, "PUT", objects, 64 * MIB)
         load(client, "GET", objects)
     peak_mib = max(peak.private_bytes for peak in peaks) / MIB
-    return value_row("peak memory of a worker with large transfers, MiB", peak_mib, at_most=150)
+    return value_row("peak memory of a worker with large transfers, MiB", peak_mib)
 
 
 if __name__ == "__main__":

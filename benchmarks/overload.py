@@ -86,29 +86,30 @@ def measure(cloud: Cloud, name: str, size_bytes: int, duration_s: float) -> list
         flood.drain()
     after_per_s = _peak_per_s(load, size_bytes, duration_s)
     peak_per_s = (before_per_s + after_per_s) / 2
-    rows = _rows(name, Overload(peak_per_s, alone))
-    rows.append(row("peak requests/s after the overload against before", after_per_s, before_per_s))
+    rows = _rows(f"PUT {name}, no second account", Overload(peak_per_s, alone))
+    title = f"PUT {name}: peak rate after the overload, against before"
+    rows.append(row(title, after_per_s, before_per_s))
     for pace, quiet, outcome in phases:
         total_per_s = outcome.served_per_s + len(quiet.result()["PUT"]) / duration_s
-        title = f"PUT {name}, requests/s served while a second account sends {pace}"
-        rows += [_rate_row(title, total_per_s, peak_per_s), _errors_row(outcome)]
+        phase = f"PUT {name}, a second account sends {pace}"
+        rows += [_rate_row(phase, total_per_s, peak_per_s), _errors_row(phase, outcome)]
         for method, latencies_s in quiet.result().items():
             if not latencies_s:  # other requests took the whole phase
                 continue
             # There are too few requests for a 99th percentile.
             for kind, pick in ("median", statistics.median), ("longest", max):
-                title = f"{kind} {method} latency of the second account, ms"
+                title = f"{phase}: its {kind} {method} latency, ms"
                 rows.append(row(title, 1000 * pick(latencies_s), 1000 * pick(usual[method])))
     return rows
 
 
-def _rate_row(name: str, served_per_s: float, peak_per_s: float) -> Row:
+def _rate_row(phase: str, served_per_s: float, peak_per_s: float) -> Row:
     target, ok = f"ratio >= {RATIO_MIN:g}", served_per_s >= RATIO_MIN * peak_per_s
-    return row(name, served_per_s, peak_per_s, target=target, ok=ok)
+    return row(f"{phase}: requests/s served", served_per_s, peak_per_s, target=target, ok=ok)
 
 
-def _errors_row(outcome: Outcome) -> Row:
-    return row("other errors", outcome.errors, target="0", ok=not outcome.errors)
+def _errors_row(phase: str, outcome: Outcome) -> Row:
+    return row(f"{phase}: errors other than 503", outcome.errors, target="0", ok=not outcome.errors)
 
 
 def _ports(cloud: Cloud) -> list[int]:
@@ -130,13 +131,13 @@ def _uploads(cloud: Cloud, size_bytes: int) -> Callable[[int], OpenLoop]:
     return partial(OpenLoop, _ports(cloud), head, bytes(size_bytes))
 
 
-def _rows(name: str, result: Overload) -> list[Row]:
+def _rows(phase: str, result: Overload) -> list[Row]:
     peak_per_s, outcome = result
-    title = f"PUT {name}, requests/s served under overload against the peak"
+    median_s = statistics.median(outcome.latencies_s or [0])
     return [
-        _rate_row(title, outcome.served_per_s, peak_per_s),
-        row("requests/s sent against the peak", outcome.sent / outcome.duration_s, peak_per_s),
-        row("requests/s shed", outcome.statuses[SHED] / outcome.duration_s),
-        row("median latency of served requests, s", statistics.median(outcome.latencies_s or [0])),
-        _errors_row(outcome),
+        _rate_row(phase, outcome.served_per_s, peak_per_s),
+        row(f"{phase}: requests/s offered", outcome.sent / outcome.duration_s, peak_per_s),
+        row(f"{phase}: requests/s refused with 503", outcome.statuses[SHED] / outcome.duration_s),
+        row(f"{phase}: median latency of served requests, s", median_s),
+        _errors_row(phase, outcome),
     ]

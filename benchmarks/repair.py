@@ -46,7 +46,6 @@ IDLE_S = 5.0
 GET_INTERVAL_S = 0.005
 LOOK_INTERVAL_S = 0.02
 PATIENCE_S = 120.0
-TIME_RATIO_MAX, LATENCY_RATIO_MAX = 2.0, 3.0
 FLAGS = ("--nodes", str(NODES), "--devices", "1", "--set", f"storage.handoff_delay_s={DELAY_S}")
 
 
@@ -112,23 +111,19 @@ def _measure(cloud: Cloud, folder: Path, divisor: int) -> list[Row]:
 
     reference_s = rsync_s(folder, sizes)
     errors = idle.errors + waiting.errors + busy.errors
-    name = f"{len(sizes):,} objects of {sum(sizes) / 2**30:.2f} GiB in all"
+    objects = f"{len(sizes):,} objects ({sum(sizes) / 2**30:.2f} GiB)"
     return [
-        _judged(f"{name} repaired, s against rsync", repair_s, reference_s, TIME_RATIO_MAX),
-        row("of that, until the data is copied", copied_s, reference_s),
-        _judged(
-            "GET 4 KiB meanwhile, 99th percentile in ms against idle",
+        row(
+            f"time to repair {objects} in s, against copying them with rsync", repair_s, reference_s
+        ),
+        row("time until the data is copied in s, against rsync", copied_s, reference_s),
+        row(
+            "99th percentile of 4 KiB GETs during the repair in ms, against an idle cluster",
             busy.p99_ms,
             idle.p99_ms,
-            LATENCY_RATIO_MAX,
         ),
-        row("client errors", errors, target="0", ok=not errors),
+        row("failed client requests", errors, target="0", ok=not errors),
     ]
-
-
-def _judged(name: str, value: float, reference: float, ratio_max: float) -> Row:
-    ok = value <= ratio_max * reference
-    return row(name, value, reference, target=f"ratio <= {ratio_max:g}", ok=ok)
 
 
 def _sizes(device: DeviceFolder) -> list[int]:

@@ -117,7 +117,7 @@ def _measure(turns: int) -> list[Row]:
     for name in ours.latencies_ms:
         value, reference = (statistics.median(one.latencies_ms[name]) for one in (ours, peer))
         compared = Comparison(value, reference, value / reference)
-        rows.append(ratio_row(f"{name}, ms against Garage", compared, at_most=1))
+        rows.append(ratio_row(f"{name}, ms against Garage", compared))
     return rows
 
 

@@ -61,14 +61,14 @@ class Load(NamedTuple):
 
 
 LOADS = (
-    Load("1 MiB writes/s, 4 at once", "write", "1m", 4, 0.7),
-    Load("1 MiB reads/s, 4 at once", "read", "1m", 4, 1.2),
+    Load("1 MiB writes/s, queue depth 4", "write", "1m", 4, 0.7),
+    Load("1 MiB reads/s, queue depth 4", "read", "1m", 4, 1.2),
     Load("4 KiB writes/s", "randwrite", "4k", 1, 1.3),
-    Load("4 KiB writes/s, 32 at once", "randwrite", "4k", 32, 2.5),
+    Load("4 KiB writes/s, queue depth 32", "randwrite", "4k", 32, 2.5),
     Load("4 KiB writes/s with FUA", FORCED, "4k", 1, 1.0),
-    Load("4 KiB writes/s with FUA, 32 at once", FORCED, "4k", 32, 4.0),
+    Load("4 KiB writes/s with FUA, queue depth 32", FORCED, "4k", 32, 4.0),
     Load("4 KiB reads/s", "randread", "4k", 1, 1.1),
-    Load("4 KiB reads/s, 32 at once", "randread", "4k", 32, 4.0),
+    Load("4 KiB reads/s, queue depth 32", "randread", "4k", 32, 4.0),
     Load("the same by the small client", BATCHED, "4k", 32, 4.0),
     Load("1 MiB reads/s, scattered and uncached", "read", "1m", 4, 0.4, False),
 )

@@ -38,15 +38,16 @@ def run(quick: bool) -> list[Row]:
         writes = fio_report(uri, *job, f"--size={size_bytes}", f"--io_size={total_bytes}")["write"]
         latency_ns = writes["clat_ns"]
         return [
-            value_row("% of the disk used", 100 * used_bytes / usage.total),
+            value_row("share of the disk that is used, %", 100 * used_bytes / usage.total),
             value_row("overwrites of the volume", writes["io_bytes"] / size_bytes),
-            value_row("MiB/s", writes["bw_bytes"] / MIB),
+            value_row("write rate, MiB/s", writes["bw_bytes"] / MIB),
             value_row(
-                "ms of a write, 99th percentile", latency_ns["percentile"]["99.000000"] / 1e6
+                "99th percentile of write latency, ms", latency_ns["percentile"]["99.000000"] / 1e6
             ),
-            value_row("ms of the slowest write", latency_ns["max"] / 1e6, at_most=1000),
+            value_row("slowest write, ms", latency_ns["max"] / 1e6),
             value_row(
-                "write amplification", (_written_bytes(folder) - before) / writes["io_bytes"]
+                "bytes written to the disk per byte written to the volume",
+                (_written_bytes(folder) - before) / writes["io_bytes"],
             ),
         ]
 

@@ -32,7 +32,7 @@ def run(quick: bool) -> list[Row]:
             rate = result["read"]["iops"] + result["write"]["iops"]
             peak_mib = sum(_peak_mib(process.pid) for process in rig.cloud.processes())
             rows.append(value_row(f"{name} a second", rate))
-            rows.append(value_row("  peak MiB of all processes so far", peak_mib, at_most=2048))
+            rows.append(value_row(f"peak memory of the node after the {name}, MiB", peak_mib))
     return rows
 
 

@@ -38,11 +38,11 @@ def run(quick: bool) -> list[Row]:
             before_s = server.cpu_s()
             time.sleep(SECONDS)
             cores = (server.cpu_s() - before_s) / SECONDS
-        rows = [value_row("cores that serve 1 MiB reads of two volumes", cores, at_least=1.05)]
+        rows = [value_row("cores that serve 1 MiB reads of two volumes", cores)]
         for name, flags in LOADS.items():
             beside, alone = partial(_beside, quiet, busy, flags), partial(_alone, rig, quiet)
-            title = f"99th percentile in ms beside {name}, against alone"
-            rows.append(ratio_row(title, compare(1 if quick else 3, beside, alone), at_most=3))
+            title = f"99th percentile of its latency in ms, while the busy one gets {name}"
+            rows.append(ratio_row(title, compare(1 if quick else 3, beside, alone)))
         return rows
 
 

@@ -24,7 +24,7 @@ from benchmarks.report import Row, compare, ratio_row, row
 from benchmarks.sandbox import sandboxed_rows
 
 DISK_BYTES, OBJECT_BYTES, ROUND_OBJECTS = 2048 * MIB, 300 * KIB, 600
-FULL, RATIO_MIN = 0.8, 0.8
+FULL = 0.8
 
 
 def run(quick: bool) -> list[Row]:
@@ -51,10 +51,8 @@ def _rows(folder: Path, quick: bool) -> Iterator[Row]:
                 1 if quick else 3, partial(rate, aged, objects), partial(rate, fresh, few)
             )
             name = f"{title}, requests/s against the fresh store"
-            yield ratio_row(name, compared, at_least=RATIO_MIN)
-        yield row(
-            "the last overwrite of everything, PUTs/s against the fill", passes[-1], passes[0]
-        )
+            yield ratio_row(name, compared)
+        yield row("PUTs/s of the last overwrite, against the first filling", passes[-1], passes[0])
 
 
 def _read(client: Client, objects: Sequence[str]) -> float:

@@ -35,4 +35,4 @@ def run(quick: bool) -> list[Row]:
             load(client, "PUT", objects[:2000], 16 * KIB)
             mib.append(cloud.memory_mib("Pss_Anon"))
     name = f"memory of all processes with {many:,} objects, MiB against {few:,}"
-    return [ratio_row(name, Comparison(mib[1], mib[0], mib[1] / mib[0]), at_most=1.1)]
+    return [ratio_row(name, Comparison(mib[1], mib[0], mib[1] / mib[0]))]

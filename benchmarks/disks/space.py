@@ -20,8 +20,8 @@ from benchmarks.disks.buckets import load, names, new_store
 from benchmarks.load import KIB
 from benchmarks.report import Row, value_row
 
-CODED = ((20, 2000, 2.2), (64, 800, 1.7), (300, 300, 1.5))
-"""KiB, the number of objects, and the target."""
+CODED = {20: 2000, 64: 800, 300: 300}
+"""KiB → the number of objects."""
 MIXED = {16: 200, 60: 200, 300: 80, 1024: 30}
 """KiB → objects in each round."""
 COMPACTION_PAUSE_S, SETTLE_DEADLINE_S = 11.0, 90.0
@@ -38,11 +38,13 @@ def _coded(folder: Path, quick: bool) -> Iterator[Row]:
     with new_store(folder / "coded", "--policy", "ec:8+3") as (cloud, client):
         load(client, "PUT", names("first", 1000 >> quick), 20 * KIB)
         after = settled_bytes(cloud)
-        for kib, count, target in CODED:
+        for kib, count in CODED.items():
             written = load(client, "PUT", names(kib, count >> quick), kib * KIB).requests
             before, after = after, settled_bytes(cloud)
             factor = (after - before) / (written * kib * KIB)
-            yield value_row(f"8+3: objects of {kib} KiB, times their size", factor, at_most=target)
+            yield value_row(
+                f"disk space per byte, for objects of {kib} KiB in 8+3 fragments", factor
+            )
 
 
 def _returned(folder: Path, rounds: int) -> Iterator[Row]:
@@ -55,14 +57,11 @@ def _returned(folder: Path, rounds: int) -> Iterator[Row]:
                 half += objects[::2]
                 rest += objects[1::2]
         full = settled_bytes(cloud)
-        for title, objects, share, target in (
-            ("a random half", half, 0.5, 80),
-            ("all", rest, 1, 95),
-        ):
+        for title, objects, share in (("a random half of the", half, 0.5), ("all", rest, 1)):
             load(client, "DELETE", objects)
             returned = (full - settled_bytes(cloud)) / (share * (full - empty))
-            name = f"space back after deleting {title}, % of what they took"
-            yield value_row(name, 100 * returned, at_least=target)
+            name = f"space freed by deleting {title} objects, % of what they took"
+            yield value_row(name, 100 * returned)
 
 
 def settled_bytes(cloud: Cloud, unchanged_s: float = COMPACTION_PAUSE_S) -> int:

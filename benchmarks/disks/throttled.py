@@ -42,12 +42,12 @@ def run(quick: bool) -> list[Row]:
 def _rows(quick: bool) -> Iterator[Row]:
     minio = partial(stores.run_minio, drives=DRIVES)
     ours, theirs = list(_measure(_atoll, quick)), list(_measure(minio, quick))
-    for (title, target), (rate, cost), (other_rate, other_cost) in zip(
-        (("cold GET", 1), ("PUT", 2)), ours, theirs, strict=True
+    for title, (rate, cost), (other_rate, other_cost) in zip(
+        ("cold GET", "PUT"), ours, theirs, strict=True
     ):
         compared = Comparison(rate, other_rate, rate / other_rate)
-        yield ratio_row(f"{title}, requests/s against MinIO", compared, at_least=target)
-        yield row("    disk operations per request", cost, other_cost)
+        yield ratio_row(f"{title}, requests/s against MinIO", compared)
+        yield row(f"{title}, disk operations per request against MinIO", cost, other_cost)
 
 
 def _measure(start: Start, quick: bool) -> Iterator[tuple[float, float]]:

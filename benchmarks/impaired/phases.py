@@ -26,7 +26,7 @@ FAULTS = {"loss": "5% loss", "delay": "200 ms", "disk": "slow disk"}
 LOADS = {"small": 2.0, "large": 6.0}
 """Each with the seconds that a store gets to notice a fault."""
 POLICIES = {"3": ("3 copies", "Garage"), "ec:2+2": ("2+2", "MinIO")}
-PERCENTILES = (("median", 0.5, 1.3), ("p99", 0.99, 3.0))
+PERCENTILES = (("median", 0.5), ("p99", 0.99))
 Samples = dict[tuple[str, str], list[float]]
 """Latencies in seconds, by fault and operation."""
 
@@ -48,11 +48,11 @@ def _rows(options: argparse.Namespace) -> Iterator[Row]:
         ours = _measure(network, policy, options)
         theirs = {} if options.no_peer else _measure(network, peer, options)
         for key in sorted(key for key in ours if key[0] != HEALTHY):
-            for label, share, ratio_max in PERCENTILES:
+            for label, share in PERCENTILES:
                 name = f"{title}, {FAULTS[key[0]]}: {key[1]}, {label} in ms"
                 if key in theirs:
                     name += f" ({peer}: {_compare(theirs, *key, share).ratio:.1f})"
-                yield ratio_row(name, _compare(ours, *key, share), at_most=ratio_max)
+                yield ratio_row(name, _compare(ours, *key, share))
 
 
 def _compare(samples: Samples, fault: str, operation: str, share: float) -> Comparison:

@@ -16,7 +16,7 @@ GROUPS = (
     ("Three nodes, 3 copies", "clusters", "3 copies: "),
     ("Three sites", "three_sites", ""),
     ("Slow disks", "disks.throttled", ""),
-    ("One node", "peers", ""),
+    ("One node", "peers", "one node: "),
     ("Volumes on three nodes", "volume_peers", "(?!one node)"),
     ("Volumes on one node", "volume_peers", "one node, against qemu-nbd: "),
 )
@@ -38,7 +38,7 @@ def peer_ratios(results: Results) -> dict[str, list[Ratio]]:
     """Return the comparisons by the titles of their groups."""
     groups: dict[str, list[Ratio]] = {}
     for title, suite, start in GROUPS:
-        load, peer = "", "Ceph"  # the only peer that rows do not name
+        peer = "Ceph"  # the only peer that rows do not name
         for row in results[suite].rows if suite in results else ():
             name, ratio = row["name"].strip(), row["ratio"]
             if not (prefix := re.match(start, name)) or ratio is None:
@@ -46,11 +46,8 @@ def peer_ratios(results: Results) -> dict[str, list[Ratio]]:
             if named := re.search(r"against ([\w-]+)", name):
                 peer = named[1]
             label = name[prefix.end() :].partition(" against ")[0]
-            if label.startswith("the same"):
-                label = f"{load} (peer does not sync)"
-            elif label.startswith("disk operations"):
-                label = f"{load.partition(',')[0]}, {label}"
-            load = label
+            if name.endswith("does not sync"):
+                label += " (peer does not sync)"
             ours_ms, theirs_ms = row.get("cpu_ms", (0, 0))
             advantage = 1 / ratio if _COST.search(name) else ratio
             cpu = theirs_ms / ours_ms if ours_ms else None
@@ -65,7 +62,7 @@ def loss_in_words(ratio: Ratio) -> str:
         return f"{cpu[2]} with {cpu[1]} takes {factor} times as much CPU time"
     if request := re.fullmatch(r"(\w+), ms", ratio.label):
         return f"{request[1]} takes {factor} times as long"
-    if rate := re.fullmatch(r"([A-Z]+) (.*), (\d+) at once, \w+/s", ratio.label):
+    if rate := re.fullmatch(r"([A-Z]+) (.*), (\d+) clients?, \w+/s", ratio.label):
         method, size, count = rate.groups()
         clients = f"one client {method}s" if count == "1" else f"{count} clients {method}"
         return f"{ratio.peer} is {factor} times as fast, when {clients} an object of {size}"

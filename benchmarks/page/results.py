@@ -26,8 +26,6 @@ PUBLISHED = (  # short suites first, so that a broken setup fails early
     "volume_peers",
     "clusters",
     "peers",
-    "native_reads",
-    "writes",
     "writes_interpreted",
     "disks.throttled",
     "disks.aging",

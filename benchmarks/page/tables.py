@@ -23,10 +23,6 @@ class Tables:
         rows = self.results[suite].rows if suite in self.results else []
         return [row for row in rows if row["name"].startswith(start)]
 
-    def commit(self, suite: str) -> str | None:
-        """Return the commit that a suite measured, if it has run."""
-        return self.results[suite].conditions.commit if suite in self.results else None
-
     def versions(self, *suites: str) -> str:
         """Return the versions of Atoll that these suites measured, or else all suites."""
         results = (one for name, one in self.results.items() if name in suites or not suites)
@@ -42,6 +38,10 @@ class Tables:
         """Return a table of the rows that have no reference, and so are not in the chart."""
         return self._select(suites, lambda row: row["ratio"] is None)
 
+    def targeted(self, *suites: str) -> str:
+        """Return a table of the rows that have a target."""
+        return self._select(suites, lambda row: bool(row["target"]))
+
     def _select(self, suites: Sequence[str], is_shown: Callable[[Row], bool]) -> str:
         body = []
         for row in (row for suite in suites for row in self.rows(suite) if is_shown(row)):
@@ -55,7 +55,7 @@ class Tables:
         body = []
         for title, ratios in peer_ratios(self.results).items():
             worst = min(ratios, key=attrgetter("advantage"))
-            losses = f"{sum(one.advantage < 1 for one in ratios)}/{len(ratios)}"
+            losses = f"{sum(one.advantage < 1 for one in ratios)} of {len(ratios)}"
             figure = f"{format_number(worst.advantage)} against {worst.peer}: {worst.label}"
             body.append((title, losses, _misses(one.row for one in ratios), figure))
         suites = dict.fromkeys(suite for _, suite, _ in GROUPS)
@@ -66,8 +66,8 @@ class Tables:
         body = []
         for fault in dict.fromkeys(row["name"].partition(":")[0] for row in self.rows("impaired")):
             rows = self.rows("impaired", f"{fault}:")
-            body.append((fault, _slowest(rows, "median"), _slowest(rows, "p99"), _misses(rows)))
-        return self._table(["impaired"], ("", "median", "99th percentile", "missed targets"), body)
+            body.append((fault, _slowest(rows, "median"), _slowest(rows, "p99")))
+        return self._table(["impaired"], ("", "median", "99th percentile"), body)
 
     def cpu(self, *loads: str) -> str:
         """Return the CPU time of some requests, for each cluster."""
@@ -100,12 +100,12 @@ class Tables:
 
 def _misses(rows: Iterable[Row]) -> str:
     verdicts = [row["ok"] for row in rows if row["ok"] is not None]
-    return f"{verdicts.count(False)}/{len(verdicts)}"
+    return f"{verdicts.count(False)} of {len(verdicts)}" if verdicts else ""
 
 
 def _slowest(rows: Sequence[Row], percentile: str) -> str:
     rows = [row for row in rows if f", {percentile} " in row["name"]]
     worst = max(rows, key=itemgetter("ratio"))
-    text = f"{worst['ratio']:.1f} ({worst['name'].partition(': ')[2].partition(',')[0]})"
+    text = f"Atoll {worst['ratio']:.1f} ({worst['name'].partition(': ')[2].partition(',')[0]})"
     peers = re.findall(r"\((\w+): ([\d.]+)\)", " ".join(row["name"] for row in rows))
     return f"{text}; {' '.join(max(peers, key=lambda peer: float(peer[1])))}" if peers else text

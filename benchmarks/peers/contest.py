@@ -33,21 +33,16 @@ class Contest:
         folder: for the peers' data and the load generator.
         quick: one round is enough.
         sizes: of the objects that each store gets first.
-        signer: for the cloud; by default, that of its first user.
+        signer: for the cloud.
     """
 
     def __init__(
-        self,
-        cloud: Cloud,
-        folder: Path,
-        quick: bool,
-        sizes: Sequence[Size] = SIZES,
-        signer: Signer | None = None,
+        self, cloud: Cloud, folder: Path, quick: bool, sizes: Sequence[Size], signer: Signer
     ) -> None:
         self._sizes = sizes
         self._folder = folder
         self._rounds = 1 if quick else ROUNDS
-        self._ours = filled(signer or cloud.signer(), folder, cloud.processes(), sizes)
+        self._ours = filled(signer, folder, cloud.processes(), sizes)
         self._peers: dict[Peer, Client] = {}
 
     @contextmanager
@@ -62,11 +57,14 @@ class Contest:
             self._peers[peer] = Client(signer, self._folder, processes)
             yield
 
-    def rows(self, work: Work) -> Iterator[Row]:
+    def rows(self, work: Work, prefix: str = "") -> Iterator[Row]:
         """Yield the row against the best peer that syncs, and one against a better that does not.
 
         A missed target is followed by a profile. A peer that fails the first round is left out of
         the comparison and named below it; the row then has no target.
+
+        Args:
+            prefix: the start of the rows' names.
         """
         ours = [_load("Atoll", self._ours, work, 0)]
         theirs: dict[Peer, list[Answered]] = {}
@@ -89,12 +87,11 @@ class Contest:
                 results.append(_load(name, client, work, turn))
 
         target = None if failed else work.target
-        judged = rate_row(work.title, work, ours, theirs[fair], fair.name, target)
+        title = prefix + work.title
+        judged = rate_row(title, work, ours, theirs[fair], fair.name, target)
         yield judged
         if best != fair:
-            yield rate_row(
-                "the same", work, ours, theirs[best], f"{best.name}, which does not sync"
-            )
+            yield rate_row(title, work, ours, theirs[best], f"{best.name}, which does not sync")
         if failed:
             yield row(f"    peers that failed {work.title}: {', '.join(failed)}", len(failed))
         if judged["ok"] is False:

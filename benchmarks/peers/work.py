@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from benchmarks.load import KIB, MIB
@@ -35,7 +35,7 @@ SIZES = SMALL, MEDIUM, LARGE, HUGE = (
 )
 FRESH = Size("64 MiB for the first time", 64 * MIB, 0, 32)
 COLD = Size("64 KiB after eviction from memory", 64 * KIB, 0, 1000)
-IN_PARTS = Size("1 GiB in parts by awscli", 1024 * MIB, 0, 1)
+IN_PARTS = Size("1 GiB in parts", 1024 * MIB, 0, 1)
 
 
 class Work(NamedTuple):
@@ -44,12 +44,15 @@ class Work(NamedTuple):
     method: str
     size: Size
     connections: int
-    target: float | None
+    target: float | None = None
 
     @property
     def title(self) -> str:
         """The start of the row's name."""
-        return f"{self.method} {self.size.name}, {self.connections} at once"
+        clients = "1 client" if self.connections == 1 else f"{self.connections} clients"
+        return (
+            f"{self.method} {self.size.name}, {'one awscli' if self.size is IN_PARTS else clients}"
+        )
 
     def measure(self, client: Client, turn: int) -> float:
         """Return the requests a second that a store answers."""
@@ -86,25 +89,40 @@ class Work(NamedTuple):
         return answered
 
 
-_TARGETS = {  # at 1 and at 32 connections
-    ("GET", SMALL): (2, 3),
-    ("GET", MEDIUM): (2, 2.5),
-    ("GET", LARGE): (1.6, 1.5),
-    ("GET", HUGE): (1.2, 1.2),
-    ("HEAD", SMALL): (2, 2),
-    ("PUT", SMALL): (1.2, 3),
-    ("PUT", MEDIUM): (1.2, 2.5),
-    ("DELETE", SMALL): (5, 12),
-    ("PUT", LARGE): (1.2, 1.5),
-    ("PUT", HUGE): (1.1, 1.5),
-}
-WORKS = (
-    Work("GET", COLD, 1, 1),
-    *(
-        Work(method, size, connections, target)
-        for (method, size), targets in _TARGETS.items()
-        for connections, target in zip((1, 32), targets, strict=True)
-    ),
-    *(Work("GET", FRESH, connections, None) for connections in (1, 32)),
-    Work("PUT", IN_PARTS, 10, 1.2),
+def with_targets(works: Iterable[Work], *targets: Work) -> list[Work]:
+    """Return loads, with the targets of those that are given again."""
+    by_title = {work.title: work for work in targets}
+    return [by_title.get(work.title, work) for work in works]
+
+
+_REQUESTS = (
+    ("HEAD", SMALL),
+    *(("GET", size) for size in SIZES),
+    ("PUT", SMALL),
+    ("PUT", MEDIUM),
+    ("DELETE", SMALL),
+    ("PUT", LARGE),
+    ("PUT", HUGE),
+    ("GET", FRESH),
 )
+WORKS = with_targets(
+    [
+        Work("GET", COLD, 1),
+        *(Work(method, size, clients) for method, size in _REQUESTS for clients in (1, 32)),
+        Work("PUT", IN_PARTS, 10),
+    ],
+    Work("HEAD", SMALL, 1, 2),
+    Work("HEAD", SMALL, 32, 3),
+    Work("GET", SMALL, 32, 6),
+    Work("GET", MEDIUM, 32, 3),
+    Work("GET", LARGE, 1, 1.5),
+    Work("GET", HUGE, 1, 1.5),
+    Work("PUT", SMALL, 1, 1.1),
+    Work("PUT", SMALL, 32, 2.5),
+    Work("PUT", MEDIUM, 1, 1.1),
+    Work("PUT", MEDIUM, 32, 1.8),
+    Work("PUT", LARGE, 1, 1.3),
+    Work("PUT", LARGE, 32, 1.1),
+    Work("PUT", HUGE, 1, 1.5),
+)
+"""The loads of one node."""

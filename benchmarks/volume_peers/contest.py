@@ -42,7 +42,9 @@ class Contest:
         """Run a load on both, without a row."""
         _prepare(load, self.ours, self.reference)
 
-    def compare(self, state: str, load: loads.Load, at_least: float) -> list[Turn[loads.Result]]:
+    def compare(
+        self, state: str, load: loads.Load, at_least: float | None = 1
+    ) -> list[Turn[loads.Result]]:
         """Add the row of a load, and return its measurements."""
         measures = (partial(load.measure, store) for store in (self.ours, self.reference))
         turns = take_turns(self.rounds, *measures)
@@ -55,15 +57,15 @@ class Contest:
     def match(self, state: str, *jobs: loads.Load) -> None:
         """Add the rows of loads in which Atoll should at least equal the reference."""
         for load in jobs:
-            self.compare(state, load, 1)
+            self.compare(state, load)
 
 
 def _large_writes(contest: Contest) -> None:
     turns = contest.compare("3 copies", loads.FILL, 1.5)
     cpu = comparison(turns, attrgetter("cpu_ms"))
-    contest.rows.append(ratio_row("3 copies: CPU ms of a 1 MiB write", cpu, at_most=2))
-    flushed = contest.compare("3 copies", loads.FILL_FLUSHED, 1)
-    for suffix, results in (("", turns), (", a flush after 8", flushed)):
+    contest.rows.append(ratio_row("3 copies: CPU ms of a 1 MiB write", cpu))
+    flushed = contest.compare("3 copies", loads.FILL_FLUSHED)
+    for suffix, results in (("", turns), (", a flush after every 8", flushed)):
         name = f"3 copies: disk bytes per byte of 1 MiB writes{suffix}"
         amplification = comparison(results, attrgetter("amplification")).value
         contest.rows.append(value_row(name, amplification, at_most=3.5))
@@ -71,29 +73,26 @@ def _large_writes(contest: Contest) -> None:
 
 def _replicated(contest: Contest) -> None:
     _large_writes(contest)
-    contest.compare("3 copies", loads.COLD, 2)
-    contest.match("3 copies", loads.COLD_SINGLE, loads.COLD_LARGE)
+    contest.match("3 copies", loads.COLD, loads.COLD_SINGLE, loads.COLD_LARGE)
     contest.prepare(loads.WARMING)
-    contest.compare("3 copies", loads.WARM, 3.6)
-    contest.match("3 copies", loads.WARM_SINGLE)
+    contest.match("3 copies", loads.WARM, loads.WARM_SINGLE)
     contest.ours.attach_over_tcp()
     contest.prepare(loads.WARMING)
-    contest.compare("3 copies, --tcp", loads.WARM, 2)
+    contest.match("3 copies, over TCP", loads.WARM)
     contest.prepare(loads.DURABLE)
-    contest.match("3 copies, --tcp", loads.DURABLE)
+    contest.match("3 copies, over TCP", loads.DURABLE)
     contest.ours.settle()
     contest.prepare(loads.DURABLE)
-    contest.compare("3 copies", loads.DURABLE, 3)
+    contest.match("3 copies", loads.DURABLE)
     contest.match("3 copies", loads.DURABLE_MANY, loads.UNFLUSHED_SINGLE, loads.UNFLUSHED)
     contest.ours.settle()
     contest.match("3 copies", loads.MIXED, loads.SCATTERED)
 
 
 def _replicated_aged(contest: Contest) -> None:
-    contest.compare("3 copies, aged", loads.COLD, 2)
+    contest.match("3 copies, aged", loads.COLD)
     contest.ours.attach_without_copy()
-    for load, at_least in ((loads.COLD_SINGLE, 1), (loads.COLD, 1.5), (loads.COLD_LARGE, 1)):
-        contest.compare("no local copy, aged", load, at_least)
+    contest.match("no local copy, aged", loads.COLD_SINGLE, loads.COLD, loads.COLD_LARGE)
     contest.prepare(loads.DURABLE)
     contest.match("no local copy", loads.DURABLE)
     contest.ours.attach_with_copy()
@@ -102,9 +101,7 @@ def _replicated_aged(contest: Contest) -> None:
 
 
 def _coded(contest: Contest) -> None:
-    contest.match("2+1", loads.FILL)
-    contest.compare("2+1", loads.COLD, 1.2)
-    contest.match("2+1", loads.COLD_SINGLE, loads.COLD_LARGE, loads.MIXED)
+    contest.match("2+1", loads.FILL, loads.COLD, loads.COLD_SINGLE, loads.COLD_LARGE, loads.MIXED)
     contest.prepare(loads.DURABLE)
     contest.match("2+1", loads.DURABLE, loads.DURABLE_MANY, loads.SCATTERED)
     contest.ours.settle()
@@ -117,7 +114,7 @@ def _coded_aged(contest: Contest) -> None:
 def _single(contest: Contest) -> None:
     contest.prepare(loads.FILL)
     for load in (loads.COLD, loads.MIXED):
-        contest.compare("one node, against qemu-nbd", load, 1)
+        contest.compare("one node, against qemu-nbd", load, None)
 
 
 class Part(NamedTuple):

@@ -53,30 +53,36 @@ class Load(NamedTuple):
         return Result(rate, (store.cpu_s() - before_s) * 1000 / requests, amplification)
 
 
-FILL = Load("1 MiB writes/s, 4 at once", "rw=write bs=1m iodepth=4 end_fsync=1", settles=True)
-FILL_FLUSHED = FILL._replace(name="1 MiB writes/s, 4 at once, a flush after 8", flush="fsync=8")
+FILL = Load("1 MiB writes/s, queue depth 4", "rw=write bs=1m iodepth=4 end_fsync=1", settles=True)
+FILL_FLUSHED = FILL._replace(
+    name="1 MiB writes/s, queue depth 4, a flush after every 8", flush="fsync=8"
+)
 AGING = Load("aging", "rw=randwrite bs=16k iodepth=32 end_fsync=1", settles=True)
 SCATTERED = Load(
-    "16 KiB writes/s, 32 at once, a flush after 32",
+    "16 KiB writes/s, queue depth 32, a flush after every 32",
     f"rw=randwrite bs=16k iodepth=32 end_fsync=1 {_TIMED}",
     "fsync=32",
 )
 WARMING = Load("warming", "rw=read bs=1m iodepth=4")
-WARM = Load("warm 4 KiB reads/s, 32 at once", f"rw=randread bs=4k iodepth=32 {_TIMED}")
-WARM_SINGLE = Load("warm 4 KiB reads/s, 1 at once", f"rw=randread bs=4k {_TIMED}")
-COLD = Load("cold 4 KiB reads/s, 32 at once", f"rw=randread bs=4k iodepth=32 {_SAMPLE}", "", True)
-COLD_SINGLE = Load("cold 4 KiB reads/s, 1 at once", f"rw=randread bs=4k {_SAMPLE}", is_cold=True)
-COLD_LARGE = Load("cold 1 MiB reads/s, 4 at once", f"{WARMING.options} runtime=4", is_cold=True)
-DURABLE = Load("flushed 4 KiB writes/s, 1 at once", f"rw=randwrite bs=4k {_TIMED}", "fsync=1")
+WARM = Load("warm 4 KiB reads/s, queue depth 32", f"rw=randread bs=4k iodepth=32 {_TIMED}")
+WARM_SINGLE = Load("warm 4 KiB reads/s, queue depth 1", f"rw=randread bs=4k {_TIMED}")
+COLD = Load(
+    "cold 4 KiB reads/s, queue depth 32", f"rw=randread bs=4k iodepth=32 {_SAMPLE}", "", True
+)
+COLD_SINGLE = Load(
+    "cold 4 KiB reads/s, queue depth 1", f"rw=randread bs=4k {_SAMPLE}", is_cold=True
+)
+COLD_LARGE = Load("cold 1 MiB reads/s, queue depth 4", f"{WARMING.options} runtime=4", is_cold=True)
+DURABLE = Load("flushed 4 KiB writes/s, queue depth 1", f"rw=randwrite bs=4k {_TIMED}", "fsync=1")
 DURABLE_MANY = Load(
-    "flushed 4 KiB writes/s, 16 at once",
+    "flushed 4 KiB writes/s, queue depth 16",
     f"{DURABLE.options} iodepth=16",
     "iodepth=1 numjobs=16 fsync=1",  # in one job, fio would not wait for each write's flush
 )
-UNFLUSHED_SINGLE = Load("unflushed 4 KiB writes/s, 1 at once", DURABLE.options)
-UNFLUSHED = Load("unflushed 4 KiB writes/s, 32 at once", f"{DURABLE.options} iodepth=32")
+UNFLUSHED_SINGLE = Load("unflushed 4 KiB writes/s, queue depth 1", DURABLE.options)
+UNFLUSHED = Load("unflushed 4 KiB writes/s, queue depth 32", f"{DURABLE.options} iodepth=32")
 MIXED = Load(
-    "cold 4 KiB requests/s, 70 % reads, 32 at once",
+    "cold 4 KiB requests/s, 70 % reads, queue depth 32",
     f"rw=randrw rwmixread=70 bs=4k iodepth=32 {_SAMPLE}",
     "fsync=32",
     is_cold=True,

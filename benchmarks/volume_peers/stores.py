@@ -26,9 +26,8 @@ CEPH_CONFIGURATION = """[global]
 fsid = {fsid}
 mon host = v2:127.0.0.1:3300
 public addr = 127.0.0.1
-auth cluster required = none
-auth service required = none
-auth client required = none
+keyring = {folder}/keyring
+ms cluster mode = secure
 osd crush chooseleaf type = 0
 osd pool default size = 3
 osd pool default pg autoscale mode = off
@@ -139,17 +138,26 @@ class Ceph(Store):
         file = folder / "ceph.conf"
         file.write_text(text + "".join(f"debug {name} = 0/0\n" for name in CEPH_LOGS))
         os.environ["CEPH_CONF"] = str(file)  # fio has no flag for it
+        self._create_keys()
         self._start("ceph-mon", "a")
         for number in range(3):
             block, uuid = folder / f"osd-{number}" / "block", uuid4()
             block.parent.mkdir()
             # In a sparse file, each of Ceph's syncs would also wait for the file system's journal.
             output("dd", "if=/dev/zero", f"of={block}", "bs=1M", f"count={OSD_MIB}", "oflag=direct")
-            output("ceph", "osd", "new", uuid)
+            output("ceph", "osd", "new", uuid, number)
             self._start("ceph-osd", number, "--osd-uuid", uuid)
         wait_for(lambda: " 3 up " in output("ceph", "osd", "stat"), DEADLINE_S)
         output("ceph", "osd", "pool", "create", "rbd", 32)
         output("rbd", "create", f"--size={SIZE_MIB}M", NAME)
+
+    def _create_keys(self) -> None:
+        """Give each daemon and the client a key; Ceph encrypts only between those that have one."""
+        keyring = self.folder / "keyring"
+        output("ceph-authtool", "--create-keyring", keyring)
+        rights = ("--cap", "mon", "allow *", "--cap", "osd", "allow *")
+        for name in ("mon.", "client.admin", "osd.0", "osd.1", "osd.2"):
+            output("ceph-authtool", keyring, "--gen-key", "--name", name, *rights)
 
     def _start(self, daemon: str, name: object, *flags: object) -> None:
         output(daemon, "-i", name, "--mkfs", *flags)

@@ -25,7 +25,7 @@ class FixedRate(Work):
 def rows(monkeypatch, tmp_path):
     def rows(ours, **peers):
         monkeypatch.setattr(contest, "filled", lambda *_: ours)
-        compared = contest.Contest(SimpleNamespace(signer=int, processes=list), tmp_path, False)
+        compared = contest.Contest(SimpleNamespace(processes=list), tmp_path, False, (), None)
         compared._peers = {Peer(name, None): rate for name, rate in peers.items()}
         return list(compared.rows(FixedRate("GET", SMALL, 1, 1)))
 
@@ -37,11 +37,11 @@ def test_a_row_has_no_target_if_a_peer_failed(rows):
     assert (complete["ratio"], complete["ok"]) == (1.25, True)
     partial, remark = rows(10, slow=5, fast=0)
     assert (partial["ratio"], partial["ok"]) == (2, None)
-    assert remark["name"].endswith("failed GET 4 KiB, 1 at once: fast")
+    assert remark["name"].endswith("failed GET 4 KiB, 1 client: fast")
 
 
 def test_a_failure_of_atoll_ends_the_suite(rows):
-    with pytest.raises(RefusedRequestError, match="Atoll failed GET 4 KiB, 1 at once: 503"):
+    with pytest.raises(RefusedRequestError, match="Atoll failed GET 4 KiB, 1 client: 503"):
         rows(0, slow=5)
 
 

@@ -41,22 +41,27 @@ def test_the_page_and_the_readme_name_the_measured_version():
 
 def test_the_page_shows_or_counts_every_missed_target():
     missed = {
-        suite: result._replace(rows=[one | {"ok": False} for one in result.rows])
+        suite: result._replace(
+            rows=[one | {"ok": False} if one["target"] else one for one in result.rows]
+        )
         for suite, result in RESULTS.items()
     }
     text = page_text(missed)
-    counted = sum(map(int, re.findall(r"\| (\d+)/\d+ \|(?! \d+/)", text)))
-    assert counted + text.count("**missed**") == sum(len(one.rows) for one in missed.values())
+    charted = [one.row for group in peer_ratios(missed).values() for one in group]
+    counted = re.findall(r"\| \d+ of \d+ \| (\d+) of \d+ \|", text)
+    assert sum(map(int, counted)) == sum(one["ok"] is False for one in charted) > 0
+    shown = re.findall(r"^\| (.*?) \|.*\*\*missed\*\*", text, re.MULTILINE)
+    for one in (one for result in missed.values() for one in result.rows if one["target"]):
+        assert one in charted or one["name"] in shown
 
 
 def test_the_chart_has_every_comparison_and_better_is_to_the_right():
     ratios = [ratio for group in peer_ratios(RESULTS).values() for ratio in group]
     rows = [one for suite in {group[1] for group in GROUPS} for one in RESULTS[suite].rows]
     assert len(ratios) == sum(one["ratio"] is not None for one in rows)
-    for ratio in (ratio for ratio in ratios if ratio.row["target"]):
-        assert ratio.advantage == pytest.approx(
-            ratio.row["ratio"] ** (-1 if "<=" in ratio.row["target"] else 1)
-        )
+    for ratio in ratios:
+        is_rate = "/s" in ratio.label
+        assert ratio.advantage == pytest.approx(ratio.row["ratio"] ** (1 if is_rate else -1))
 
 
 def test_only_a_complete_run_without_deviations_passes_as_one_commit():
@@ -150,7 +155,7 @@ def test_the_sizing_page_rounds_the_measured_costs():
     measured = {
         "MiB with large transfers": value("footprint", "of a worker"),
         "MiB; allow the same": value("footprint", "of the services"),
-        "GiB, of a budget": value("volume_memory", "peak MiB") / 1024,
+        "GiB, of a budget": value("volume_memory", "peak memory") / 1024,
         "ms of CPU for a GET": cpu_ms("GET 4 KiB, 32"),
         "ms for a PUT": cpu_ms("PUT 4 KiB, 32"),
         "s of CPU to read a GiB": cpu_ms("GET 64 MiB for the first") * 16 / 1000,
@@ -162,4 +167,4 @@ def test_the_sizing_page_rounds_the_measured_costs():
     text = " ".join(PAGE.with_name("sizing.md").read_text().split())
     stated = {phrase: float(re.search(rf"([\d.]+) {phrase}", text)[1]) for phrase in measured}
     assert stated == pytest.approx(measured, rel=0.1)
-    assert RESULTS["disks.memory"].rows[0]["ok"], "memory does grow with the number of objects"
+    assert RESULTS["disks.memory"].rows[0]["ratio"] <= 1.1, "memory grows with the objects"
