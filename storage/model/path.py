@@ -44,7 +44,8 @@ class PathHasher:
 def collection_id(name_hash: bytes, generation: int) -> bytes:
     """Return the 12-byte id that prefixes the row keys of one generation of a container or account.
 
-    Processes that create the same name at the same time get the same id.
+    Processes that create the same name at the same time get the same id. An account may instead
+    keep the id of its previous generation; see `storage.model.account.AccountRecord`.
 
     Args:
         name_hash: the hash of the container or account.

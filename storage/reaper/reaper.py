@@ -37,9 +37,10 @@ async def reap(store: Store, indexes: Iterable[Index]) -> int:
             for entry in await _next_containers(store, account):
                 with isolate(f"container {account.name}/{entry.name}"):
                     container = await store.container(account.name, entry.name)
-                    if container is None:
-                        continue  # gone already; only its report to the account is missing
-                    reaped += await _reap_container(store, account, container)
+                    if container and (count := await _reap_container(store, account, container)):
+                        reaped += count
+                    else:  # the replicator does not compare the rows of deleted accounts
+                        await store.accounts.repair_row(account, entry.name)
     return reaped
 
 

@@ -19,6 +19,7 @@ from storage.model.account import AccountRecord
 from storage.model.collections import Collections
 from storage.model.container import ContainerRecord
 from storage.model.errors import StoreError
+from storage.model.features import KEPT_LISTINGS
 from storage.model.mutation import DropCollection, PutRow, Status
 from storage.model.row import Row
 from storage.model.shards import is_retired
@@ -170,11 +171,13 @@ class CollectionReturn:
         theirs = await self._read(voter, kind, name_hash)
         if theirs is None or theirs.generation < record.generation:
             return False  # the replicator brings it there from the other voters
-        if theirs.generation > record.generation or not theirs.alive:
+        has_ended = theirs.generation > record.generation or not theirs.alive
+        keeps_rows = kind is Collections.ACCOUNTS and self._store.features.is_active(KEPT_LISTINGS)
+        if theirs.id != record.id or (has_ended and not keeps_rows):
             return True  # the collection was deleted or made anew since, so these rows are obsolete
         if isinstance(theirs, ContainerRecord) and is_retired(theirs):
             return True
-        if theirs.latest < record.latest:
+        if theirs.latest < record.latest and not has_ended:
             return False
         if isinstance(record, AccountRecord):
             reports = await self._lacking(voter, record.id)

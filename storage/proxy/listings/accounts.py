@@ -17,6 +17,7 @@ from atoll.concurrency import gather
 from atoll.features import FeatureGate
 from storage.model.account import RECORD_VERSION, AccountRecord, merge_accounts
 from storage.model.collections import Collections
+from storage.model.container import ContainerRecord
 from storage.model.errors import (
     AccountMissingError,
     OutcomeUnknownError,
@@ -323,39 +324,60 @@ class Accounts:
     async def _report(self, debts: Sequence[tuple[int, Debt]]) -> bool:
         """Tell an account what a container holds, then clear the debts that have not changed since.
 
-        The timestamp is drawn before the counters are read. So a report with a greater timestamp
-        has seen at least as much. Shards, parts and tier objects count in their bucket.
-
         Returns:
             Whether any debt was cleared.
         """
-        debt = debts[0][1]
-        account_hash = self._hasher(debt.account)
-        name = _bucket_of(debt)
-        container_hash = self._hasher(debt.account, name)
+        await self._send_report(debts[0][1].account, _bucket_of(debts[0][1]))
+        by_key: dict[bytes, dict[int, list[Mutation]]] = {}
+        for number, owed in debts:
+            group: list[Mutation] = [ClearOutbox(owed.key, owed.stamp)]
+            if self._voters.latencies.commits.is_straggler(number, trio.current_time()):
+                self._voters.offer(number, group)  # a debt that stays is only reported again
+            else:
+                by_key.setdefault(owed.key, {})[number] = group
+        return any(await gather(self._clear, by_key.values()))
+
+    async def repair_row(self, account: AccountRecord, name: str) -> None:
+        """Report a container of a deleted account again, if any voter's row is wrong or missing."""
+        record = await self._registers.newest(self._hasher(account.name, name))
+        if record is None or (record.alive and not self._keeps_listings()):
+            return
+        right = await self._row_of(record, ZERO)
+        rows = await self._voters.read(
+            self._placement.account(self._hasher(account.name)),
+            lambda replica: replica.read(reads.ROW, account.id, name),
+            everyone=True,
+        )
+        if any(row is None or row._replace(timestamp=ZERO) != right for row in rows.values()):
+            await self._send_report(account.name, name)
+
+    async def _row_of(self, record: ContainerRecord, now: Timestamp) -> Row:
+        """Return a container's report. Shards, parts and tier objects count in their bucket."""
+        if not record.alive:
+            return Row(now, deleted=True, objects=0, policy=record.policy)
+        held, tiers = await self._containers.counters_with_tiers(record)
+        extra = {f"{TIER_BYTES}{policy}": str(size) for policy, size in tiers.items() if size}
+        extra = {MODIFIED: record.modified.hex(), **extra}
+        return Row(now, False, held.objects, held.size_bytes, policy=record.policy, extra=extra)
+
+    async def _send_report(self, account_name: str, name: str) -> None:
+        """Write a container's row in its account.
+
+        The timestamp is drawn before the counters are read. So a report with a greater timestamp
+        has seen at least as much.
+        """
+        account_hash, container_hash = self._hasher(account_name), self._hasher(account_name, name)
         for _ in range(self._settings.attempts_max):
             now = self._clock.now()
             record = await self._registers.newest(container_hash)
             account = await self.newest(account_hash)
             if record is None or account is None:
-                break
+                return
             if record.alive and not account.alive and not self._keeps_listings():
-                break
-            row = Row(now, deleted=True, objects=0, policy=record.policy)
-            if record.alive:
-                held, tiers = await self._containers.counters_with_tiers(record)
-                extra = {
-                    f"{TIER_BYTES}{policy}": str(size) for policy, size in tiers.items() if size
-                }
-                row = Row(
-                    now,
-                    False,
-                    held.objects,
-                    held.size_bytes,
-                    policy=record.policy,
-                    extra={MODIFIED: record.modified.hex(), **extra},
-                )
-            ask = PutRow(account_hash, account_hash, account.id, name, row)
+                return
+            ask = PutRow(
+                account_hash, account_hash, account.id, name, await self._row_of(record, now)
+            )
             numbers = self._placement.account(account_hash)
             votes = await self._voters.write({number: [ask] for number in numbers}, numbers)
             newest = votes.newest_detail()
@@ -367,17 +389,8 @@ class Accounts:
             if votes.verdict is not Verdict.ENOUGH:
                 raise UnavailableError("too few devices took the report")
             if newest <= now:
-                break
-        else:
-            raise UnavailableError("too many reports at once")
-        by_key: dict[bytes, dict[int, list[Mutation]]] = {}
-        for number, owed in debts:
-            group: list[Mutation] = [ClearOutbox(owed.key, owed.stamp)]
-            if self._voters.latencies.commits.is_straggler(number, trio.current_time()):
-                self._voters.offer(number, group)  # a debt that stays is only reported again
-            else:
-                by_key.setdefault(owed.key, {})[number] = group
-        return any(await gather(self._clear, by_key.values()))
+                return
+        raise UnavailableError("too many reports at once")
 
     async def _clear(self, groups: dict[int, list[Mutation]]) -> bool:
         return bool((await self._voters.write(groups, list(groups))).accepted_by())
