@@ -116,7 +116,7 @@ def _measure(cloud: Cloud, folder: Path, divisor: int) -> list[Row]:
         row(
             f"time to repair {objects} in s, against copying them with rsync", repair_s, reference_s
         ),
-        row("time until the data is copied in s, against rsync", copied_s, reference_s),
+        row("time for copying the data alone in s, against rsync", copied_s, reference_s),
         row(
             "99th percentile of 4 KiB GETs during the repair in ms, against an idle cluster",
             busy.p99_ms,

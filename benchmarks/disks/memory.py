@@ -34,5 +34,5 @@ def run(quick: bool) -> list[Row]:
             load(client, "GET", objects)
             load(client, "PUT", objects[:2000], 16 * KIB)
             mib.append(cloud.memory_mib("Pss_Anon"))
-    name = f"memory of all processes with {many:,} objects, MiB against {few:,}"
+    name = f"memory of all processes with {many:,} objects in MiB, against {few:,} objects"
     return [ratio_row(name, Comparison(mib[1], mib[0], mib[1] / mib[0]))]

@@ -56,10 +56,12 @@ class Tables:
         for title, ratios in peer_ratios(self.results).items():
             worst = min(ratios, key=attrgetter("advantage"))
             losses = f"{sum(one.advantage < 1 for one in ratios)} of {len(ratios)}"
-            figure = f"{format_number(worst.advantage)} against {worst.peer}: {worst.label}"
+            figure = f"{format_number(worst.advantage)} against {worst.peer} ({worst.label})"
             body.append((title, losses, _misses(one.row for one in ratios), figure))
         suites = dict.fromkeys(suite for _, suite, _ in GROUPS)
-        return self._table(suites, ("", "losses", "missed targets", "worst ratio"), body)
+        return self._table(
+            suites, ("", "Atoll is behind in", "missed targets", "its worst ratio"), body
+        )
 
     def impaired(self) -> str:
         """Return the worst slowdowns under each fault, with the peer's worst."""
@@ -100,7 +102,7 @@ class Tables:
 
 def _misses(rows: Iterable[Row]) -> str:
     verdicts = [row["ok"] for row in rows if row["ok"] is not None]
-    return f"{verdicts.count(False)} of {len(verdicts)}" if verdicts else ""
+    return f"{verdicts.count(False)} of {len(verdicts)}" if verdicts else "no targets"
 
 
 def _slowest(rows: Sequence[Row], percentile: str) -> str:
