@@ -58,5 +58,5 @@ def _minio_user(
     with run(folder) as root:
         arguments = (f"{HOST}:{root.port}", root.access_key, root.secret, NAME, SECRET, POLICY)
         command = [_CLIENTS_PYTHON, "-c", _ADD_MINIO_USER, *arguments]
-        once_ready(partial(subprocess.run, command, check=True, capture_output=True))
+        once_ready(partial(subprocess.run, command, check=True, stdout=subprocess.DEVNULL))
         yield Signer(NAME, SECRET, root.port)
