@@ -31,6 +31,8 @@ STEPS_MAX = 10**6
 JOBS_MAX = 1024
 PROGRESS_RUNS = 100
 MINUTES_MAX = 24 * 60
+HASH_SEED = {"PYTHONHASHSEED": "0"}
+"""Otherwise the order of a set of strings differs between processes, and so does a run."""
 
 
 @dataclass(slots=True)
@@ -131,13 +133,14 @@ def simulate_command(
     Runs are deterministic: the same seed and code give the same run. If a guarantee is violated,
     the command prints the seeds and exits with 1.
     """
+    _restart_with(HASH_SEED)
     if volumes:
         _simulate_volumes(context, seed, seeds, steps or STEPS, plant, as_json=as_json)
     if plant == "list":
         click.echo("\n".join(f"{name:24}{bug.what}" for name, bug in BUGS.items()))
         return
-    if _is_compiled():
-        _interpret()
+    if is_current():  # stalls and planted bugs cannot replace compiled functions
+        _restart_with({INTERPRETED: "1"})
     world = real_world()
     silence()  # the trace shows what happens
     if plant is not None and plant in BUGS and (seed, nodes) == (None, None):
@@ -206,14 +209,11 @@ def commit() -> str:
     return found.stdout.strip() or f"atoll {__version__}"
 
 
-def _is_compiled() -> bool:
-    return is_current() and not os.environ.get(INTERPRETED)
-
-
-def _interpret() -> NoReturn:
-    """Restart with interpreted code: stalls and planted bugs cannot replace compiled functions."""
-    os.environ[INTERPRETED] = "1"
-    os.execv(sys.executable, sys.orig_argv)  # noqa: S606 - this very command
+def _restart_with(variables: Mapping[str, str]) -> None:
+    """Run this command again with these environment variables, unless it has them already."""
+    if any(os.environ.get(name) != value for name, value in variables.items()):
+        os.environ.update(variables)
+        os.execv(sys.executable, sys.orig_argv)  # noqa: S606 - this very command
 
 
 def _print_summary(summary: Summary) -> None:

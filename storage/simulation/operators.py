@@ -98,8 +98,10 @@ class Operators:
                     await self._try(f"remove dead {number}", _remove(number))
 
     async def remove_failed(self) -> str:
-        """Remove the dead devices that are marked out; return as `wait` does."""
-        failed = sorted(self._cluster.newest.out.intersection(self._cluster.lost))
+        """Remove the dead devices that are marked out or have no weight; return as `wait` does."""
+        rings = self._cluster.newest
+        weightless = {number for number, device in rings.intended.items() if not device.weight}
+        failed = sorted((rings.out | weightless).intersection(self._cluster.lost))
         self._cluster.abandoned.update(failed)
         for number in failed:
             await self._insist(f"remove dead {number}", _remove(number))

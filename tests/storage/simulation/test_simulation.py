@@ -418,8 +418,25 @@ def test_the_checker_knows_its_bytes() -> None:
 
 
 def run_cli(*arguments: str) -> tuple[int, str]:
-    result = CliRunner().invoke(cli.simulate_command, ("--jobs", "1", *arguments))
+    runner = CliRunner(env=cli.HASH_SEED)  # or the command would replace this process
+    result = runner.invoke(cli.simulate_command, ("--jobs", "1", *arguments))
     return result.exit_code, result.output
+
+
+@pytest.mark.process
+def test_the_command_gives_sets_the_same_order_in_every_process(tmp_path) -> None:
+    program = tmp_path / "simulate.py"
+    program.write_text(
+        "from storage.simulation import cli\n"
+        "cli._print_summary = lambda _: print(set('abcdefghijklmnop'))\n"
+        "cli.Sweep.run = lambda *_: ()\n"
+        "cli.simulate_command([])\n"
+    )
+    first, second = (
+        subprocess.check_output([sys.executable, program], env=os.environ | {"PYTHONHASHSEED": one})
+        for one in "12"
+    )
+    assert first == second != b""
 
 
 def test_the_command_tells_of_broken_promises(monkeypatch: pytest.MonkeyPatch) -> None:
