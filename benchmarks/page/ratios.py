@@ -62,10 +62,11 @@ def loss_in_words(ratio: Ratio) -> str:
         return f"{cpu[2]} with {cpu[1]} takes {factor} times as much CPU time"
     if request := re.fullmatch(r"(\w+), ms", ratio.label):
         return f"{request[1]} takes {factor} times as long"
-    if rate := re.fullmatch(r"([A-Z]+) (.*), (\d+) clients?, \w+/s", ratio.label):
-        method, size, count = rate.groups()
+    if rate := re.fullmatch(r"([A-Z]+) (.*), (\d+) clients?, \w+/s(.*)", ratio.label):
+        method, size, count, remark = rate.groups()
         clients = f"one client {method}s" if count == "1" else f"{count} clients {method}"
-        return f"{ratio.peer} is {factor} times as fast, when {clients} an object of {size}"
+        clause = f"{ratio.peer} is {factor} times as fast, when {clients} an object of {size}"
+        return f"{clause}, but it does not sync that to the disk" if remark else clause
     return f'{ratio.peer} does {factor} times as well, in the benchmark "{ratio.label}"'
 
 
