@@ -116,9 +116,7 @@ class Store:
         self.payloads = StoredPayloads(context, lambda one: self.features.is_active(one))
         self.lease_terms = LeaseTerms(context, lambda: self.features)
         self.containers = Containers(records, self.lease_terms)
-        self.accounts = Accounts(
-            context, records.containers, self.containers, self.lease_terms, lambda: self.features
-        )
+        self.accounts = Accounts(records, self.containers, self.lease_terms, lambda: self.features)
         self.moves = MoveFollower(self.containers, settings.attempts_max)
         self.objects = Objects(records, self.payloads, self.moves)
         self._tier_reader = TierReader(placement, self.containers, self.objects, self.restore)

@@ -38,8 +38,6 @@ from storage.proxy.agreement.busy_leases import BusyLeases
 from storage.proxy.agreement.capacity import NEW_DATA, Capacity
 from storage.proxy.agreement.coalescing import Coalescing
 from storage.proxy.agreement.commits import Votes
-from storage.proxy.agreement.container_registers import ContainerRegisters
-from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.lease_notice import Leased
 from storage.proxy.agreement.lease_terms import LeaseTerms
 from storage.proxy.agreement.leases import Leases, run_out
@@ -48,6 +46,7 @@ from storage.proxy.agreement.request_scope import request_time
 from storage.proxy.agreement.voters import Voters
 from storage.proxy.listings.containers import Containers
 from storage.proxy.listings.listings import Owner, exact_counters, list_merged
+from storage.proxy.registers.records import Records
 from storage.replica import reads
 from storage.replica.reads import Debt
 
@@ -62,18 +61,18 @@ class Accounts:
 
     def __init__(
         self,
-        context: EngineContext,
-        registers: ContainerRegisters,
+        records: Records,
         containers: Containers,
         lease_terms: LeaseTerms,
         features: Callable[[], FeatureGate],
     ) -> None:
+        context = records.context
         self._features = features
         self._clock = context.clock
         self._hasher = context.hasher
         self._placement = context.placement
         self._voters = context.voters
-        self._registers = registers
+        self._registers = records.containers
         self._containers = containers
         self._settings = context.settings
         self._questions = Coalescing(self._newest)
