@@ -15,6 +15,7 @@ from storage.fleet.container_mover import ContainerMover
 from storage.model.errors import OutcomeUnknownError
 from storage.model.waiting_list import WaitingList
 from storage.proxy import hidden_containers
+from storage.proxy.erasure.repair import Repairs
 from storage.proxy.garbage import HiddenObject, OrphanCollector
 from storage.proxy.multipart.multipart import Multipart
 from storage.proxy.multipart.part_reclaim import PartReclaimer
@@ -23,8 +24,11 @@ from storage.proxy.objects.tier_objects import TierObjects
 from storage.proxy.registers.writes import Writes
 from storage.proxy.store import Store
 from storage.reaper import reaper
+from storage.reconstructor.balance import Balance
+from storage.reconstructor.reconstructor import Reconstructor
 from storage.s3 import buckets
 from storage.simulation.patches import Patch
+from storage.simulation.repair_bugs import clear_targets
 
 SIGNALS = Path(os.environ["SIGNALS"])
 planted = ExitStack()
@@ -169,3 +173,32 @@ async def send_late(real, writes, target, *rest, **options):
     if target.container.name == "clock":
         await stall("clock")
     await real(writes, target, *rest, **options)
+
+
+# A repair first clears its targets, although the fragments have arrived there since it looked.
+
+
+def is_repair_due():
+    return is_set("repair due") and not is_set("repair done")
+
+
+@replaces(Balance, "is_balanced")
+async def suspect_all(real, *arguments):
+    return not is_repair_due() and await real(*arguments)
+
+
+@replaces(Reconstructor, "_find_short")
+async def miss_fragments(real, reconstructor, policy, own, group):
+    missed = [entry for entry in group if entry[1].container == "repair" and is_repair_due()]
+    return missed or await real(reconstructor, policy, own, group)
+
+
+@replaces(Repairs, "_make")
+async def clear_outdated_targets(real, repairs, name, record, fragments, targets):
+    if record.container != "repair" or not set_once("repair started"):
+        return await real(repairs, name, record, fragments, targets)
+    targets = dict(enumerate(repairs._placement.fragments(name.policy, name.hash)))
+    made = await clear_targets(real, repairs, name, record, fragments, targets)
+    assert not made, "no fragments should be left to rebuild from"
+    set_once("repair done")
+    return made

@@ -187,6 +187,14 @@ def test_a_slow_writer_points_to_a_swept_tier_object(s3, check):
     check("tier", OBJECTS)
 
 
+def test_a_slow_repair_clears_the_fragments_on_its_targets(cluster, s3, check):
+    s3.create_bucket(Bucket="repair")
+    s3.put_object(Bucket="repair", Key="o", Body=LARGE)
+    (cluster.signals / "repair due").touch()
+    cluster.await_signal("repair done")
+    check("repair", {"o": LARGE})
+
+
 def test_a_slow_reaper_empties_an_account_that_was_created_again(cluster, s3, check):
     s3.create_bucket(Bucket="reaper")
     for users in cluster.folder.root.rglob("users.toml"):
