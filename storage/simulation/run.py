@@ -26,6 +26,7 @@ from storage.simulation.disasters import Disasters
 from storage.simulation.doors.exchange import ACCOUNT
 from storage.simulation.durability import Durability
 from storage.simulation.faults import FaultInjector
+from storage.simulation.handler_errors import STRICT_HANDLERS
 from storage.simulation.health_watch import HealthWatch
 from storage.simulation.joins import Join
 from storage.simulation.keeper import OPTIONAL_JOBS
@@ -160,7 +161,7 @@ def simulate(seed: int, steps: int, nodes: int | None = None, day_s: float = mat
     run = _Run(report, random, steps, day_s)
     before = branches()
     try:
-        with cached():
+        with cached(), STRICT_HANDLERS.applied():
             run_seeded(seed, run.main)
     except BaseExceptionGroup as group:
         report.violation = explain(group)
