@@ -37,7 +37,6 @@ from storage.device.pack_appender import PackAppender
 from storage.device.transaction import Transaction
 from storage.fleet import copy_verdict
 from storage.ledger.copy_count import RangeCounts
-from storage.ledger.copy_count import Shape as CodedShape
 from storage.model.mutation import Outcome, PutRow, Status
 from storage.model.row import Counters
 from storage.model.shards import ShardMap
@@ -51,7 +50,7 @@ from storage.proxy.registers.writes import Writes
 from storage.replicator.obsolete import ObsoleteRecords
 from storage.sharder.copier import ShardCopier
 from storage.simulation import adoptions, repair_bugs
-from storage.simulation.buckets.bugs import PURGE_BY_NAME, SLOW_DELETE_BUCKET, with_workloads
+from storage.simulation.buckets import bugs as bucket_bugs
 from storage.simulation.buckets.successors import RecreatedAccounts
 from storage.simulation.cluster import Shape
 from storage.simulation.deaths import DEVICE_DIES
@@ -271,16 +270,6 @@ def _one(real: Real, voters: int) -> int:
     return 1
 
 
-# Bugs in what is reported
-
-
-def _overlook_parity(
-    real: Real, counts: Any, copies: int, fragments: int, objects: int, shape: CodedShape
-) -> None:
-    has_data = fragments >= shape.data_count
-    real(counts, copies, shape.fragments if has_data else fragments, objects, shape)
-
-
 BUGS = {
     "unsynced-payload": Bug(
         "a payload's bytes are not synced",
@@ -463,7 +452,7 @@ BUGS = {
     "hasty-reaper": Bug(
         "the reaper empties an account that has been created again",
         HASTY_REAPER,
-        (ALONE, with_workloads(RecreatedAccounts), suffering(DELETION_STALLS)),
+        (ALONE, bucket_bugs.with_workloads(RecreatedAccounts), suffering(DELETION_STALLS)),
     ),
     "uncounted-copies": Bug(
         "a change of metadata supersedes a failed overwrite although no majority has the payload",
@@ -570,8 +559,14 @@ BUGS = {
     ),
     "purged-successor": Bug(
         "DeleteBucket purges hidden containers by name, which the next bucket already uses",
-        PURGE_BY_NAME,
-        SLOW_DELETE_BUCKET,
+        bucket_bugs.PURGE_BY_NAME,
+        bucket_bugs.SLOW_DELETE_BUCKET,
+    ),
+    "counted-reservations": Bug(
+        "a write gets QuotaExceeded because a killed process has reserved the room",
+        bucket_bugs.COUNTED_RESERVATIONS,
+        bucket_bugs.KILLED_NEAR_QUOTA,
+        seed=1,
     ),
     "unread-payloads": Bug(
         "the audit does not read payloads",
@@ -590,7 +585,7 @@ BUGS = {
     ),
     "overlooked-parity": Bug(
         "the ledger does not miss parity",
-        (Patch(RangeCounts, "take_coded", _overlook_parity),),
+        (Patch(RangeCounts, "take_coded", repair_bugs.overlook_parity),),
         (shaped(Shape(4, 1, 3, 1, coded=(2, 2))), CODED, EMPTIED),
         nodes=4,
         is_rare=True,

@@ -9,6 +9,7 @@ import trio
 
 from atoll.world import wall_s
 from ring import Device
+from storage.ledger.copy_count import Shape
 from storage.placement.out_marks import unmark
 from storage.proxy.garbage import DeviceFragments
 from storage.proxy.payloads.fanout import FAILURES
@@ -54,3 +55,11 @@ async def clear_targets(real: Real, repairs: Any, name: Any, record: Any, *rest:
         with suppress(*FAILURES):
             await repairs.collector.release([fragment], is_inferred=True)
     return await real(repairs, name, record, *rest)
+
+
+def overlook_parity(
+    real: Real, counts: Any, copies: int, fragments: int, objects: int, shape: Shape
+) -> None:
+    """Count an object as complete if it has enough fragments to be read."""
+    has_data = fragments >= shape.data_count
+    real(counts, copies, shape.fragments if has_data else fragments, objects, shape)

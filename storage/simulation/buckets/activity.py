@@ -97,6 +97,8 @@ class Buckets(Activity):
     def check_commit(self, commit: Commit) -> None:
         """Check that nothing that clients rely on was destroyed."""
         self._watch.check_commit(commit)
+        for workload in self._workloads:
+            workload.check_commit(commit)
 
     async def check_at_rest(self) -> None:
         """Read everything."""

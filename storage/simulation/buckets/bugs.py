@@ -10,13 +10,20 @@ import storage.s3.buckets
 import storage.simulation.buckets.activity
 from atoll.concurrency import gather
 from storage.model.container import ContainerRecord
-from storage.model.errors import ContainerNotEmptyError, ObjectMissingError
+from storage.model.errors import (
+    ContainerNotEmptyError,
+    ObjectMissingError,
+    QuotaExceededError,
+    UnavailableError,
+)
 from storage.model.listing import Query
 from storage.model.reserved import hidden_of
 from storage.model.tiers import tiers_of
 from storage.model.trash import inferred
 from storage.proxy.engine import Engine
 from storage.proxy.listings.containers import Containers
+from storage.proxy.quotas.lease import QuotaLease
+from storage.simulation.buckets.rules import Quotas
 from storage.simulation.buckets.successors import RecreatedBuckets
 from storage.simulation.buckets.workload import Workload
 from storage.simulation.patches import Patch, Real
@@ -50,6 +57,15 @@ async def _purge_without_proof(real: Real, engine: Engine, bucket: ContainerReco
     await gather(purge, (*hidden_of(bucket), *tiers_of(bucket, engine.policies).values()))
 
 
+async def _refuse_reserved(real: Real, lease: QuotaLease, *arguments: Any) -> None:
+    try:
+        await real(lease, *arguments)
+    except UnavailableError as error:
+        if "reserved" not in str(error):
+            raise
+        raise QuotaExceededError(lease.scope.path) from error
+
+
 SHARED_NAMES = Patch(Containers, "create", _create_without_id)
 """Buckets of one name share their hidden containers, as before an upgrade is finished."""
 PURGE_BY_NAME = (SHARED_NAMES, Patch(storage.s3.buckets, "purge_bucket", _purge_without_proof))
@@ -58,4 +74,11 @@ SLOW_DELETE_BUCKET = (
     with_workloads(RecreatedBuckets),
     delayed(Containers, "delete", after_s=1.0),
     suffering(),
+)
+COUNTED_RESERVATIONS = (Patch(QuotaLease, "take", _refuse_reserved),)
+KILLED_NEAR_QUOTA = (
+    ALONE,
+    with_workloads(Quotas),
+    delayed(QuotaLease, "give_back", before_s=1.0),  # so that a killed worker has a reservation
+    suffering("worker is killed", rate=0.2),
 )

@@ -29,6 +29,10 @@ class Write(Generic[T]):
     acknowledged: float = inf
     may_vanish: bool = False
 
+    def expire(self, at: float) -> None:
+        """Record that this write of unknown outcome took effect before a time, or never will."""
+        self.started, self.acknowledged = 0, at  # with this start, it rules out no other write
+
 
 class History(Generic[T]):
     """The writes to a register that is empty at first. Remove those that the store refuses."""
@@ -43,7 +47,7 @@ class History(Generic[T]):
 
     def possible(self, since: float = inf) -> list[T | None]:
         """Return the values that it may have had since a time, or now; one for each write."""
-        writes = self._candidates(since)
+        writes = self.candidates(since)
         return [write.value for write in writes] + [None for write in writes if write.may_vanish]
 
     def certain(self) -> T | None:
@@ -53,7 +57,7 @@ class History(Generic[T]):
 
     def observe(self, value: T | None, started: float, ended: float) -> None:
         """Record what a read returned, which rules out earlier values as a write does."""
-        writes = [write for write in self._candidates(started) if write.value == value]
+        writes = [write for write in self.candidates(started) if write.value == value]
         if all(write.acknowledged == inf for write in writes):
             may_vanish = any(write.may_vanish for write in writes)
             self.writes.append(Write(value, started, ended, may_vanish))
@@ -63,6 +67,7 @@ class History(Generic[T]):
         for write in self.writes:
             write.may_vanish = True
 
-    def _candidates(self, since: float) -> list[Write[T]]:
+    def candidates(self, since: float) -> list[Write[T]]:
+        """Return the writes that no other had replaced at a time, and all later ones."""
         newest = max(write.started for write in self.writes if write.acknowledged < since)
         return [write for write in self.writes if write.acknowledged >= newest]

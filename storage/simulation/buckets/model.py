@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import hashlib
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 from math import inf
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-from storage.simulation.buckets.history import History
+from storage.simulation.buckets.history import History, Write
 
 OBJECT, PART, DOCUMENT = "object", "part", "document"
 
@@ -38,6 +38,11 @@ class Content:
         """Return content that has a single record."""
         return cls(data, (Need(kind, name, md5(data)),))
 
+    @property
+    def has_parts(self) -> bool:
+        """Whether it is a multipart object, whose bytes count in the rows of its parts."""
+        return any(need.kind == PART for need in self.needs)
+
     def __repr__(self) -> str:
         return f"<{len(self.data)} bytes, {md5(self.data)[:8]}>"
 
@@ -59,6 +64,7 @@ class Bucket:
         objects: by key and version id, which is empty for the current version.
         documents: by kind.
         parts: the size of each part, for as long as it may count apart from an object.
+        listed_until: by key, the last time at which any device had a listing row of an object.
     """
 
     account: str
@@ -71,6 +77,7 @@ class Bucket:
     )
     documents: dict[str, History[Content]] = field(default_factory=lambda: defaultdict(History))
     parts: list[History[int]] = field(default_factory=list)
+    listed_until: dict[str, float] = field(default_factory=dict)
 
     def needs(self) -> Iterator[Need]:
         """Yield the records that must exist now."""
@@ -78,22 +85,39 @@ class Bucket:
             if content := history.certain():
                 yield from content.needs
 
-    def may_exceed_quota(self, since: float) -> bool:
-        """Return whether all that it may have held since a time exceeds a quota.
+    def may_exceed_quota(self, since: float, refused: Collection[Write[Any]]) -> bool:
+        """Return whether a request may not fit beside all that the bucket held since a time.
 
-        Running writes count in addition to what they replace, as they do in the store.
+        A key counts once, so this is only for buckets without versioning. Each attempt to upload a
+        part counts, because the store keeps them apart.
+
+        Args:
+            refused: the request's writes. An overwrite needs room beside the object it replaces.
         """
-        sizes = [
-            len(content.data)
-            for history in self.objects.values()
-            for content in history.possible(since)
-            if content
-        ]
-        parts_bytes = sum(size or 0 for part in self.parts for size in part.possible(since))
-        return len(sizes) > self.objects_max or sum(sizes) + parts_bytes > self.size_bytes_max
+        objects = 0
+        size_bytes = sum(size or 0 for part in self.parts for size in part.possible(since))
+        for (key, _), history in self.objects.items():
+            is_listed = self.listed_until.get(key, 0) >= since
+            stored = _counted(history, since, refused, is_listed=is_listed)
+            added = [write.value for write in history.writes if write in refused and write.value]
+            objects += len(added) + (is_listed and bool(stored))
+            size_bytes += max((len(content.data) for content in stored), default=0)
+            size_bytes += sum(len(content.data) for content in added if not content.has_parts)
+        return objects > self.objects_max or size_bytes > self.size_bytes_max
 
     def exceeds_quota(self) -> bool:
         """Return whether what it certainly holds exceeds a quota."""
         contents = [history.certain() for history in self.objects.values()]
         sizes = [len(content.data) for content in contents if content]
         return len(sizes) > self.objects_max or sum(sizes) > self.size_bytes_max
+
+
+def _counted(
+    history: History[Content], since: float, refused: Collection[Write[Any]], *, is_listed: bool
+) -> list[Content]:
+    """Return the contents of a key that may have counted towards a quota since a time."""
+    writes = history.candidates(since)
+    if is_listed and any(write.value is None and write.acknowledged == inf for write in writes):
+        writes = history.writes  # an interrupted deletion can leave the row without its record
+    contents = [write.value for write in writes if write.value and write not in refused]
+    return [content for content in contents if is_listed or content.has_parts]

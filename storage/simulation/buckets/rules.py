@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from contextlib import suppress
+from math import inf
 
+from storage.model.checksum import unpack
 from storage.model.quotas import ACCOUNT_BYTES, ACCOUNT_OBJECTS, CONTAINER_BYTES, CONTAINER_OBJECTS
+from storage.model.row import TABLE as ROWS
+from storage.model.row import Row
+from storage.model.timestamp import TIMESTAMP_SIZE_BYTES
 from storage.proxy.store import Store
 from storage.s3.configuration import Configurations
 from storage.s3.lifecycle.expiration import LIFECYCLE
@@ -16,6 +21,7 @@ from storage.simulation.buckets.session import GaveUpError, Request
 from storage.simulation.buckets.upload import Upload
 from storage.simulation.buckets.workload import Workload
 from storage.simulation.cluster import COLD_CLASS
+from storage.simulation.faults import Commit
 from storage.simulation.machine import SWIFT
 
 DAY_S = 1.0
@@ -161,6 +167,30 @@ class Quotas(Workload):
     account = "AUTH_quota"
     clients = 2
     rounds = 3
+
+    def __init__(self, run: RunContext) -> None:
+        super().__init__(run)
+        self._rows: dict[str, set[tuple[int, bytes]]] = defaultdict(set)
+
+    def check_commit(self, commit: Commit) -> None:
+        """Follow the listing rows of the bucket's keys, because a quota counts those.
+
+        Only a deletion ends a row. One that is merely removed may return with an old disk.
+        """
+        for table, row_key, value in commit.changes:
+            if table != ROWS or value is None:
+                continue
+            owner_id, name = row_key[:TIMESTAMP_SIZE_BYTES], row_key[TIMESTAMP_SIZE_BYTES:]
+            key, place = name.decode(errors="replace"), (commit.device, owner_id)
+            if (key, "") not in self.bucket.objects:  # no other bucket has the same keys
+                continue
+            rows = self._rows[key]
+            if not Row(*unpack(ROWS, row_key, value)).deleted:
+                rows.add(place)
+                self.bucket.listed_until[key] = inf
+            elif place in rows:
+                rows.remove(place)
+                self.bucket.listed_until[key] = inf if rows else self.client.now()
 
     async def prepare(self) -> None:
         """Set a quota that holds a few objects."""

@@ -12,7 +12,7 @@ import trio
 
 from storage.proxy.engine import BytesBody
 from storage.simulation.activity import RunContext
-from storage.simulation.buckets.history import History
+from storage.simulation.buckets.history import History, Write
 from storage.simulation.buckets.model import Bucket
 from storage.simulation.checker import payload_bytes
 from storage.simulation.doors.exchange import Answer, Door
@@ -139,7 +139,7 @@ class Session:
             code, answer = await self._attempt(worker, request)
             if code not in (DONE, UNKNOWN, NOT_SENT, *refusals):
                 self.expect(
-                    self._may_refuse(code, started),
+                    self._may_refuse(code, started, writes),
                     f"{request.operation} {request.key} got {code}: {bytes(answer.body)!r}",
                 )
             for (history, _value), write in zip(changes, writes, strict=True):
@@ -165,9 +165,9 @@ class Session:
         """Raise ViolationError unless a condition holds."""
         expect(condition, f"bucket {self.bucket.name}: {problem}")
 
-    def _may_refuse(self, code: str, started: int) -> bool:
+    def _may_refuse(self, code: str, started: int, writes: Sequence[Write[Any]]) -> bool:
         if code == OVER_QUOTA:
-            return self.bucket.may_exceed_quota(started)
+            return self.bucket.may_exceed_quota(started, writes)
         return code == NO_BUCKET and None in self.bucket.existence.possible(started)
 
     async def _find_worker(self) -> Worker:

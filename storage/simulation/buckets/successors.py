@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from functools import partial
+from math import inf
+from typing import Any
 
 import trio
 
 from storage.simulation.activity import SEED_MIN, RunContext
 from storage.simulation.buckets.client import POLICY
+from storage.simulation.buckets.history import Write
 from storage.simulation.buckets.session import NO_BUCKET, Request
 from storage.simulation.buckets.workload import Workload
 from storage.simulation.faults import DELETION_STALLS
@@ -62,6 +65,7 @@ class RecreatedAccounts(_Successors):
     def __init__(self, run: RunContext) -> None:
         super().__init__(run)
         run.cluster.faults.kinds.add(DELETION_STALLS)  # only a stalled reaper can be overtaken
+        self._reapings: list[Write[Any]] = []
 
     async def run_round(self) -> None:
         """Delete the account, and usually write to it again, also under an earlier key."""
@@ -69,14 +73,25 @@ class RecreatedAccounts(_Successors):
         for history in bucket.objects.values():
             history.release()
         # A reaper that has seen the deletion may take the bucket whenever it is empty.
-        bucket.existence.start(None, client.now())
-        bucket.documents[POLICY].start(None, client.now())
+        for register in (bucket.existence, bucket.documents[POLICY]):
+            self._reapings.append(register.start(None, client.now()))
         request = Request("DeleteAccount", "DELETE", api=SWIFT, is_for_account=True)
         await client.send(request, refusals=[NO_BUCKET])
         if client.chance(0.8):
             await client.pause(REAPER_S_MAX)
             keys = [key for key, _ in bucket.objects]  # a stalled reaper has listed these
-            await self._fill(client.choose(*keys) if keys and client.chance(0.85) else "")
+            await self._refill(client.choose(*keys) if keys and client.chance(0.85) else "")
             await client.pause(REAPER_S_MAX)  # the next deletion would excuse a loss
         elif client.run.seed >= SEED_MIN:  # without a write that would list the bucket again
             await client.send(Request("UpdateAccount", "POST", api=SWIFT, is_for_account=True))
+
+    async def _refill(self, key: str) -> None:
+        """Fill the bucket. A new object proves that no reaper has taken it since, and none can."""
+        bucket, started = self.bucket, self.client.now()
+        await self._fill(key)
+        # A late creation could have replaced the bucket between its policy and its object.
+        if any(write.value and write.acknowledged == inf for write in bucket.existence.writes):
+            return
+        if any(history.certain() for history in bucket.objects.values()):
+            while self._reapings:
+                self._reapings.pop().expire(started)

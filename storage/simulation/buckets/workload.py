@@ -13,6 +13,7 @@ from storage.simulation.buckets.client import BucketClient
 from storage.simulation.buckets.model import Bucket, Content
 from storage.simulation.buckets.session import NO_BUCKET, GaveUpError, Request
 from storage.simulation.buckets.upload import NO_UPLOAD, Upload
+from storage.simulation.faults import Commit
 
 Step = Callable[[], Awaitable[object]]
 
@@ -42,6 +43,9 @@ class Workload(ABC):
     @abstractmethod
     async def run_round(self) -> None:
         """Make one round of requests; raises GaveUpError or ViolationError."""
+
+    def check_commit(self, commit: Commit) -> None:  # noqa: B027
+        """Follow a device's commit."""
 
     async def finish(self) -> None:
         """Abort the uploads that failed rounds have left open."""

@@ -2,21 +2,24 @@
 
 from contextlib import suppress
 from dataclasses import replace
+from math import inf
 
 import pytest
 import trio
 
 from atoll.cluster import update_cluster
-from storage.model.errors import OutcomeUnknownError
+from storage.model.errors import OutcomeUnknownError, StoreError
 from storage.model.listing import Query
 from storage.model.reserved import configuration_of, parts_of
 from storage.reaper.parts import PartSweeper
+from storage.s3.configuration import Configurations
 from storage.simulation import run
 from storage.simulation.buckets import activity
 from storage.simulation.buckets.bugs import SHARED_NAMES, with_workloads
 from storage.simulation.buckets.history import History
 from storage.simulation.buckets.model import Bucket, Content
 from storage.simulation.buckets.session import Request
+from storage.simulation.buckets.successors import RecreatedAccounts
 from storage.simulation.buckets.upload import Upload
 from storage.simulation.buckets.workload import Workload
 from storage.simulation.faults import DATA
@@ -26,6 +29,7 @@ from storage.simulation.scenarios import ALONE, suffering
 
 STEPS = 10
 WITH_TIERS = run.TIERS_EVERY - 1
+CONTENT = Content(b"abc", ())
 
 
 def written(history, value, started, acknowledged, **options):
@@ -60,13 +64,58 @@ def test_a_value_that_may_vanish_does_not_take_its_successor_along():
     assert history.certain() == "b"
 
 
-def test_a_deleted_object_explains_no_later_refusal():
-    bucket, content = Bucket("account", "bucket", size_bytes_max=5), Content(b"abc", ())
-    written(bucket.objects["a", ""], content, 1, 2)
-    written(bucket.objects["a", ""], None, 3, 5)
-    bucket.objects["b", ""].start(content, 4)
-    assert bucket.may_exceed_quota(since=4)
-    assert not bucket.may_exceed_quota(since=6)
+@pytest.fixture(params=[{"size_bytes_max": 5}, {"objects_max": 1}])
+def small(request):
+    """A bucket with room for one `CONTENT`."""
+    return Bucket("account", "bucket", **request.param)
+
+
+def may_refuse(bucket, key, since):
+    history = bucket.objects[key, ""]
+    refused = history.start(CONTENT, since)
+    is_explained = bucket.may_exceed_quota(since, [refused])
+    history.writes.remove(refused)
+    return is_explained
+
+
+def test_a_deleted_object_explains_no_later_refusal(small):
+    written(small.objects["a", ""], CONTENT, 1, 2)
+    written(small.objects["a", ""], None, 3, 5)
+    small.listed_until["a"] = inf  # on a replica that missed the deletion
+    assert may_refuse(small, "b", since=4)
+    assert not may_refuse(small, "b", since=6)
+
+
+def test_an_overwrite_needs_room_for_both_objects(small):
+    written(small.objects["a", ""], CONTENT, 1, 2)
+    small.listed_until["a"] = inf
+    assert may_refuse(small, "a", since=3)
+
+
+@pytest.mark.parametrize("quota", [{"size_bytes_max": 6}, {"objects_max": 2}])
+def test_all_attempts_at_a_key_count_once(quota):
+    bucket = Bucket("account", "bucket", **quota)
+    bucket.objects["a", ""].start(CONTENT, 1)
+    written(bucket.objects["a", ""], CONTENT, 1, 2)
+    bucket.listed_until["a"] = inf
+    assert not may_refuse(bucket, "b", since=3)
+
+
+def test_an_unknown_write_counts_only_while_a_device_lists_it(small):
+    small.objects["a", ""].start(CONTENT, 1)
+    assert not may_refuse(small, "b", since=2)
+    small.listed_until["a"] = 4
+    assert may_refuse(small, "b", since=3)
+    assert not may_refuse(small, "b", since=5)
+
+
+def test_the_row_that_an_interrupted_deletion_leaves_counts(small):
+    written(small.objects["a", ""], CONTENT, 1, 2)
+    small.objects["a", ""].start(None, 3)
+    written(small.objects["a", ""], None, 3, 4)
+    small.listed_until["a"] = 6
+    assert may_refuse(small, "b", since=5)
+    assert not may_refuse(small, "b", since=7)
 
 
 @pytest.fixture
@@ -152,6 +201,22 @@ class LostKey(Stored):
 )
 def test_a_loss_is_noticed_without_a_read(simulate_alone, workload, message):
     assert message in simulate_alone(workload).violation
+
+
+class LostPolicyOfSuccessor(RecreatedAccounts):
+    async def run_round(self):
+        async def delete_policy(store):
+            if bucket := await store.container(self.account, self.bucket.name):
+                await Configurations(store).delete(bucket, "policy")
+
+        await super().run_round()
+        with suppress(StoreError):
+            await self.client.run.cluster.workers[0].call(delete_policy)
+
+
+@pytest.mark.slow
+def test_a_lost_policy_in_a_recreated_account_is_noticed(simulate_alone):
+    assert "needs the document policy" in simulate_alone(LostPolicyOfSuccessor).violation
 
 
 class DeletedThroughSwift(Stored):
