@@ -16,7 +16,7 @@ from atoll.world import Random
 from storage.placement.rollback import CommitHistory
 from storage.simulation.cluster import DAY_S, HOUR_S, Cluster
 from storage.simulation.deaths import Deaths
-from storage.simulation.faults import CLOCK_OFF, DATA
+from storage.simulation.faults import CLOCK_OFF, CLOCKS_SKEWED, DATA
 from storage.simulation.index_disks import IndexDisks
 from storage.simulation.machine import DARK_S_MAX, DeviceCopy, Machine
 from storage.simulation.network import Host
@@ -283,7 +283,7 @@ class Disasters:
 
     async def _turn_clocks(self) -> None:
         """Let all clocks differ a little, and at times the unlucky machine's by far more."""
-        if self._faults.happens("clocks are skewed", 1.0):
+        if self._faults.happens(CLOCKS_SKEWED, 1.0):
             for machine in self._cluster.machines:
                 self._cluster.skew(machine, (2 * self._random.random() - 1) * SKEW_S_MAX)
         await self._sleep(min(2 * self._pace_s, CLOCK_RIGHT_S_MAX))

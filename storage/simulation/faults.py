@@ -48,6 +48,7 @@ TRANSIENT_KINDS = (
     "a disk fills up",
 )
 """The faults that affect neither stored data, clocks nor rings."""
+CLOCKS_SKEWED = "clocks are skewed"
 CLOCK_OFF = "a clock is an hour or days off"
 DELETION_STALLS = "a task stalls between its check and its deletion"
 WRITER_STALLS = "a writer stalls between its payload and its record"
@@ -55,7 +56,7 @@ KINDS = (
     *TRANSIENT_KINDS,
     DELETION_STALLS,
     WRITER_STALLS,
-    "clocks are skewed",
+    CLOCKS_SKEWED,
     "bits rot",
     "a device is emptied",
     "a device is set back",

@@ -14,7 +14,7 @@ from storage.simulation.activity import Activity, RunContext
 from storage.simulation.checker import ViolationError
 from storage.simulation.cluster import Cluster
 from storage.simulation.deaths import DEVICE_DIES, NODE_DIES, RETURNS
-from storage.simulation.faults import DELETION_STALLS, SLOW_LINK, WRITER_STALLS
+from storage.simulation.faults import CLOCKS_SKEWED, DELETION_STALLS, SLOW_LINK, WRITER_STALLS
 from storage.simulation.inspection import expect
 from storage.simulation.machine import Machine
 
@@ -24,7 +24,7 @@ RECOVERY_S_MAX = 120
 SURVIVED = frozenset(
     (
         *("worker dies at a step", "worker is killed", "client hangs up", "a connection breaks"),
-        *("a node is cut off", "a node is cut off one way", SLOW_LINK, "clocks are skewed"),
+        *("a node is cut off", "a node is cut off one way", SLOW_LINK, CLOCKS_SKEWED),
         *("an operator changes the devices", "an operator cancels a change"),
         *(DEVICE_DIES, NODE_DIES, RETURNS, "an operator removes a dead device"),
         *(DELETION_STALLS, WRITER_STALLS),

@@ -51,12 +51,15 @@ class Write:
     Attributes:
         payload: None for a deletion.
         acknowledged_ms: when that happened; infinite if the write need not have taken effect.
+        ends_at_next_put: whether it cannot take effect after a later, acknowledged put. A deletion
+            proves less: if it finds nothing, it stores no tombstone.
     """
 
     slots: tuple[Slot, ...]
     payload: str | None
     acknowledged_ms: float = math.inf
     version_id: str = ""
+    ends_at_next_put: bool = False
 
     def __str__(self) -> str:
         return f"{_path(self.slots[0])} {self.slots[0].payload}= {self.payload} {self.version_id}"
@@ -72,9 +75,15 @@ def possible_payloads(writes: Sequence[Write]) -> dict[Slot, set[str | None]]:
     possible: dict[Slot, set[str | None]] = {
         slot: {write.payload} for write in writes if write.is_certain for slot in write.slots
     }
-    for write in writes:
+    last_put = {
+        write.slots[0]: number
+        for number, write in enumerate(writes)
+        if write.is_certain and write.payload
+    }
+    for number, write in enumerate(writes):
         for slot in () if write.is_certain else write.slots:
-            possible.setdefault(slot, {None}).add(write.payload)
+            if not (write.ends_at_next_put and number < last_put.get(slot, 0)):
+                possible.setdefault(slot, {None}).add(write.payload)
     current = {write.slots[0]: write.payload for write in writes if write.is_certain}
     for version in [write.slots[0] for write in writes if write.slots[0].payload]:
         key = version._replace(payload="")
@@ -158,11 +167,15 @@ class Tenant:
             yield
             nursery.cancel_scope.cancel()
 
-    def may_lose(self, since_ms: int) -> None:
-        """Accept the loss of the writes that were acknowledged at this time or later."""
+    def may_lose(self, since_ms: int, *, may_return: bool = False) -> None:
+        """Accept the loss of the writes that were acknowledged at this time or later.
+
+        Args:
+            may_return: whether they may even replace a later put.
+        """
         for write in self.writes:
-            if write.acknowledged_ms >= since_ms:
-                write.acknowledged_ms = math.inf
+            if write.is_certain and write.acknowledged_ms >= since_ms:
+                write.acknowledged_ms, write.ends_at_next_put = math.inf, not may_return
 
     def required(self) -> set[str]:
         """Return the payloads that must exist."""

@@ -13,6 +13,7 @@ from atoll.world.interface import T
 from storage.node.site_record import Role, Rollback, SiteRecord
 from storage.simulation.activity import RunContext
 from storage.simulation.cluster import Cluster
+from storage.simulation.faults import CLOCK_OFF, CLOCKS_SKEWED
 from storage.simulation.inspection import expect
 from storage.simulation.procedure import PendingError, Procedure
 from storage.simulation.sites.recreating_tenant import RecreatingTenant
@@ -97,7 +98,10 @@ class Failover(WithSecondCluster, Procedure):
             record = await self._operate("promote", self._standby, partial(_promote, demotes=True))
         self._set_link(is_cut=False)
         required = tenant.required()
-        tenant.may_lose(record.complete_ms)
+        # An interrupted copy can stay on a minority, and a fast clock dates it after later writes.
+        has_wrong_clocks = bool(self._main.faults.kinds & {CLOCKS_SKEWED, CLOCK_OFF})
+        may_return = has_wrong_clocks and self._standby.shape.replicas > 1
+        tenant.may_lose(record.complete_ms, may_return=may_return)
         contents = await tenant.check(self._standby, "after a forced promotion")
         await self._fail_back(required.difference(contents.values()))
 

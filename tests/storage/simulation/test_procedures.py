@@ -63,6 +63,25 @@ def test_only_the_last_acknowledged_write_or_an_unknown_one_may_show():
     assert possible_payloads(writes) == {KEY: {"two", "unknown"}}
 
 
+def test_a_write_that_a_promotion_may_lose_does_not_outlast_a_later_put():
+    tenant = Tenant(None, None, "AUTH_sites")
+    tenant.writes = [Write((KEY,), "copied", 1), Write((KEY,), "lost", 2)]
+    tenant.may_lose(2)
+    assert possible_payloads(tenant.writes) == {KEY: {"copied", "lost"}}
+    tenant.writes.append(Write((KEY,), None, 3))
+    assert possible_payloads(tenant.writes) == {KEY: {None, "lost"}}
+    tenant.writes.append(Write((KEY,), "new", 4))
+    assert possible_payloads(tenant.writes) == {KEY: {"new"}}
+
+
+def test_a_version_that_a_promotion_may_lose_can_stay_behind_a_later_one():
+    tenant = Tenant(None, None, "AUTH_sites")
+    tenant.writes = [Write((KEY, ONE), "one", 1)]
+    tenant.may_lose(1)
+    tenant.writes.append(Write((KEY, TWO), "two", 2))
+    assert possible_payloads(tenant.writes) == {KEY: {"two"}, ONE: {None, "one"}, TWO: {"two"}}
+
+
 def test_a_version_stays_until_it_is_deleted():
     writes = [Write((KEY, ONE), "one", 1), Write((KEY, TWO), "two", 2), Write((KEY,), None, 3)]
     assert possible_payloads(writes) == {KEY: {None}, ONE: {"one"}, TWO: {"two"}}
