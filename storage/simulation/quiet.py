@@ -92,7 +92,7 @@ class Quiet:
             expect(reason is None, f"device {device} was failed: {reason}")
         has_rotted = self._cluster.faults.counts["bits rot"] > 0
         if not has_rotted:  # the ledger does not know of damage until somebody finds it
-            await self._check_ledger()  # early, while copies are still missing
+            await self._compare_ledger()  # early, while copies are still missing
         self._cluster.let_pass(RECLAIM_AGE_S + self._cluster.lead_s)
         for _ in range(HEAL_S_MAX):
             await trio.sleep(1)
@@ -327,7 +327,15 @@ class Quiet:
         await self._anyone(look)
 
     async def _check_ledger(self, away: int | None = None) -> None:
-        """Compare the ledger with an independent count of the disks.
+        """Repeat `_compare_ledger` until it is conclusive, which it must become at rest."""
+        for _ in range(HEAL_S_MAX):
+            if await self._compare_ledger(away):
+                return
+            await trio.sleep(1)
+        raise ViolationError("the ledger cannot be checked: devices are silent, or keep changing")
+
+    async def _compare_ledger(self, away: int | None = None) -> bool:
+        """Compare the ledger with a count of the disks; return whether that was conclusive.
 
         Keepers continue to work in the meantime. So the ledger has to agree only if the disks held
         the same before and after it was read.
@@ -343,7 +351,8 @@ class Quiet:
             expect(
                 _numbers(counts) == before, f"the ledger says {_numbers(counts)}, disks {before}"
             )
-            return
+            return True
+        return False
 
     async def _read_ledger(self, away: int | None) -> CopyCounts:
         node = self._cluster.workers[0].node

@@ -17,6 +17,7 @@ from storage.model.due import DueKind, read_due
 from storage.model.errors import StoreError
 from storage.model.listing import Query
 from storage.model.object import ObjectRecord
+from storage.model.sums import range_bytes
 from storage.model.timestamp import ClockDriftError
 from storage.model.version_rows import VersionQuery
 from storage.proxy.engine import Attributes, BytesBody, Versioning
@@ -53,13 +54,16 @@ class AuditWatch(Activity):
             expect(self._has_note(row), f"the audit found a wrong row, {row.problem}: {row}")
 
     def _has_note(self, row: WrongRow) -> bool:
-        """Return whether a device has noted that it must check the row."""
+        """Return whether a device has noted that it must check the row, or its name's range."""
+        name_range = range_bytes(self._run.cluster.hasher(*row.address.path))
         for machine in self._run.cluster.machines:
             for index in machine.indexes.values():
                 with index.snapshot() as snapshot:
                     for due in read_due(snapshot, _FOREVER, _FOREVER):
                         is_named = all(name in due.names for name in row.address.path)
-                        if due.kind == DueKind.LIST or (due.kind == DueKind.LIST_NAME and is_named):
+                        if due.kind == DueKind.LIST_NAME and is_named:
+                            return True
+                        if due.kind == DueKind.LIST and due.subject.endswith(name_range):
                             return True
         return False
 

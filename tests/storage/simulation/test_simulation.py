@@ -35,7 +35,7 @@ from storage.simulation.patches import Patch, PlantedError
 from storage.simulation.planted import BUGS, planted
 from storage.simulation.quiet import SETTLE_S, Quiet
 from storage.simulation.run import STANDBY_EVERY, Report, simulate
-from storage.simulation.scenarios import CHURN
+from storage.simulation.scenarios import ALONE, CHURN, suffering
 from storage.simulation.seeded import run_seeded
 from storage.simulation.sites.failover import Failover
 from storage.simulation.sites.standby import Standby
@@ -218,6 +218,30 @@ def test_a_missing_payload_is_excused_only_on_a_dead_device() -> None:
 
 
 @pytest.mark.slow
+def test_a_ledger_that_can_never_be_compared_fails_the_run(monkeypatch) -> None:
+    monkeypatch.setattr(run, "ACTIVITIES", ())
+    monkeypatch.setattr(Quiet, "_count", lambda *_: object())  # as if the disks kept changing
+    with ALONE.applied(), suffering().applied():
+        assert "the ledger cannot be checked" in simulate(0, 10).violation
+
+
+def refuse_broken_patch(violation: str) -> None:
+    """Only a check finds a planted bug. An exception means that its patch no longer fits."""
+    assert not violation.startswith("unexpected "), f"the patch itself fails: {violation}"
+
+
+@pytest.mark.slow
+def test_a_broken_patch_does_not_count_as_found(monkeypatch) -> None:
+    tests = test_a_planted_bug_is_found, test_a_former_loss_of_data_is_found_without_its_scenario
+    outdated = Patch(Counters, "replace", lambda real, counters: counters)
+    monkeypatch.setitem(BUGS, "broken", replace(BUGS["stale-counters"], patches=(outdated,)))
+    monkeypatch.setitem(NEEDS, "broken", lambda context: True)
+    for test in tests:
+        with pytest.raises(AssertionError, match="the patch itself fails"):
+            test("broken")
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("bug", BUGS)
 @pytest.mark.sample(bug=[name for name, bug in BUGS.items() if not bug.is_rare])
 def test_a_planted_bug_is_found(bug: str) -> None:
@@ -227,7 +251,7 @@ def test_a_planted_bug_is_found(bug: str) -> None:
         reports = (simulate(seed, STEPS, BUGS[bug].nodes) for seed in seeds)
         found = next((report.violation for report in reports if report.violation), "")
     assert found
-    assert "planted.py" not in found, "the patch itself fails: it was made for other code"
+    refuse_broken_patch(found)
     if bug == "cleared-target":  # parity hides it from all other checks
         assert "lacks fragment" in found
     if bug == "awaited-garbage":
@@ -348,9 +372,11 @@ def test_a_former_loss_of_data_is_found_without_its_scenario(bug: str) -> None:
 
     def finds_it(seed: int) -> bool:
         try:
-            return bool(simulate(seed, STEPS).violation)
+            violation = simulate(seed, STEPS).violation
         except SkippedError:
             return False
+        refuse_broken_patch(violation)
+        return bool(violation)
 
     skipping = Patch(run, "draw_activities", draw_or_skip)
     with replace(BUGS[bug], scenario=()).planted(), skipping.applied():

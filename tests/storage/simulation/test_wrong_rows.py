@@ -1,12 +1,18 @@
 """The simulation needs both directions of the listing audit, and lets it hide nothing."""
 
+from contextlib import nullcontext
+from types import SimpleNamespace
+from unittest.mock import MagicMock
+
 import pytest
 import trio
 
 from storage.auditor.listing_audit import AGE_S_MIN
-from storage.auditor.listing_walk import ListingWalk
+from storage.auditor.listing_walk import ListingWalk, ObjectPath, RowAddress
+from storage.model.due import Due, DueKind
+from storage.model.sums import range_bytes, ring_key
 from storage.simulation import run
-from storage.simulation.checker import Checker
+from storage.simulation.checker import Checker, ViolationError
 from storage.simulation.planted import planted
 from storage.simulation.quiet import Quiet
 from storage.simulation.reshards import Reshards
@@ -38,3 +44,15 @@ def test_the_audit_reports_a_planted_bug_instead_of_hiding_it(monkeypatch):
     with planted("uncopied-versions"):
         violations = (run.simulate(seed, 40).violation for seed in range(5))
         assert any("the audit found a wrong row" in violation for violation in violations)
+
+
+@pytest.mark.parametrize("noted_hash", [b"own hash", b"another hash"])
+def test_the_note_of_a_range_excuses_only_its_own_names(noted_hash, monkeypatch):
+    note = Due(b"", DueKind.LIST, ring_key(0) + range_bytes(noted_hash), ())
+    monkeypatch.setattr("storage.simulation.wrong_rows.read_due", lambda *_: [note])
+    machine = SimpleNamespace(indexes={0: MagicMock()})
+    cluster = MagicMock(machines=[machine], hasher=lambda *_: b"own hash")
+    AuditWatch(SimpleNamespace(cluster=cluster))
+    row = MagicMock(address=RowAddress(ObjectPath("account", "container", "name")))
+    with nullcontext() if noted_hash == b"own hash" else pytest.raises(ViolationError):
+        cluster.faults.check_wrong_row(row)
