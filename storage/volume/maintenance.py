@@ -114,8 +114,11 @@ class Upkeep:
                 register = await self._catalog.find(ref)
                 is_short = register and self._is_short(register)
                 (self.short.add if is_short else self.short.discard)(ref.key)
-                unused = [copy for copy, told in some.items() if _is_unused(copy, told, register)]
-                await self._volumes.copies.discard(unused)
+                if register:
+                    unused = [one for one, told in some.items() if _is_unused(one, told, register)]
+                    await self._volumes.copies.discard(unused)
+                elif await self._volumes.cleaner.is_deleted(next(iter(some.values())).family, ref):
+                    await self._volumes.copies.discard(list(some))
 
     def _is_short(self, register: Register) -> bool:
         is_sound = self._cluster.is_sound
@@ -239,6 +242,8 @@ class Upkeep:
         roots = {family: set[int]() for family in await self._catalog.families.names()}
         for family in sorted(liveness.families.keys() - roots.keys()):
             liveness.request(family)  # which forgets it
+        for family in [family for family, state in liveness.families.items() if state.lost]:
+            liveness.request(family)  # the register may have returned, or been replaced
         if self._cluster.node != min(self._cluster.nodes()):
             return
         self._catalog.changed.update((await self._volumes.accounting.load()).volumes)
@@ -271,9 +276,7 @@ class Upkeep:
             await self._volumes.remove(register.ref)
 
 
-def _is_unused(copy: Copy, name: FileName, register: Register | None) -> bool:
-    if register is None:
-        return True
+def _is_unused(copy: Copy, name: FileName, register: Register) -> bool:
     # The register may still have a former address of this node.
     listed = {(one.site.device, one.name) for listing in register.log for one in listing.copies}
     if (copy.site.device, copy.name) in listed:

@@ -236,6 +236,8 @@ class Volumes:
             )
         except VolumeError:
             await self.remove(new.ref)
+            if await self.catalog.find(new.ref) is None:  # it may have joined after its removal
+                await self.cleaner.leave(new.family, new.ref)
             raise
 
     async def _check_kept(self, ref: Ref, root: int) -> None:
@@ -302,7 +304,10 @@ class Volumes:
         return findings
 
     async def delete(self, key: str, *, with_snapshots: bool = False) -> None:
-        """Remove a volume that has no snapshots, or together with them. Clones do not need it."""
+        """Remove a volume that has no snapshots, or together with them. Clones do not need it.
+
+        If its register is lost, give up the data that was kept for its return.
+        """
 
         def delete(now: Register) -> Register:
             names = ", ".join(one.name for one in now.snapshots if one.name[0] != PASSING)
@@ -310,7 +315,14 @@ class Volumes:
                 raise InUseError(f"{now.name} has snapshots, which have to go first: {names}")
             return _deleted(now)
 
-        ref = (await self.catalog.named(key)).ref
+        try:
+            ref = (await self.catalog.named(key)).ref
+        except MissingError:
+            if not (lost := await self.catalog.find_lost(key)):
+                raise
+            for family, member in lost.items():
+                await self.cleaner.leave(family, member)
+            return
         await self.catalog.change(ref, delete)
         self.deleted.add(ref)
         with suppress(*ERRORS):  # maintenance repeats it

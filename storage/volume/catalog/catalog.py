@@ -1,8 +1,12 @@
-"""All registers, families and pools of a cluster."""
+"""All registers, families and pools of a cluster.
+
+A deleted volume leaves its family before its register is removed. So a member without a register is
+*lost*, as after a recovery of the cluster. A disk may bring the register back, so its data stays.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
 from typing import Final
 
@@ -95,10 +99,40 @@ class Catalog:
             if now is None and (register.family, register.phase) != (register.id, Phase.MAKING):
                 raise MissingError("the volume was deleted")
             now = now or first or Family()
-            members = {**now.members, register.id: register.key}
-            return replace(now, members=members, joins=now.joins + 1)
+            if register.phase == Phase.MAKING:  # any other is a member, or has been deleted
+                now = replace(now, members={**now.members, register.id: register.key})
+            return replace(now, joins=now.joins + 1)
 
         await self.families.change(register.family, add)
+
+    async def leave(self, family: str, ref: Ref) -> None:
+        """Record that a volume needs none of its family's blocks any more.
+
+        This writes the family even if it does not list the volume, so that a delayed join fails.
+        """
+
+        def without(now: Family) -> Family:
+            members = {id_: key for id_, key in now.members.items() if id_ != ref.id}
+            return replace(now, members=members)
+
+        await self.families.change(family, lambda now: now and without(now))
+        self.changed.add(family)
+
+    async def is_replaced(self, ref: Ref) -> bool:
+        """Return whether another volume has taken this one's name, so that it cannot return."""
+        found = await self.registers.get(ref.key)
+        return found is not None and found.id != ref.id
+
+    async def lost_members(self, members: Mapping[Ref, Register | None]) -> set[Ref]:
+        """Return those of a family's `members` whose register is missing, but may return."""
+        missing = [ref for ref, register in members.items() if register is None]
+        return {ref for ref in missing if not await self.is_replaced(ref)}
+
+    async def find_lost(self, key: str) -> dict[str, Ref]:
+        """Return the lost volumes of a name, by family."""
+        families = await self.families.by_name()  # first: a register is stored before its join
+        listed = {name: ref for name in families for ref in _refs(families[name]) if ref.key == key}
+        return {} if await self.registers.get(key) else listed
 
     async def change_family(self, family: str, change: Callable[[Family], Family]) -> Family:
         """Change a family that is there."""
@@ -113,7 +147,7 @@ class Catalog:
         return found.base if found else None
 
     async def refs(self, family: str) -> list[Ref]:
-        """Return the members of a family, oldest first. Some may be gone."""
+        """Return the members of a family, oldest first. Some may have no register."""
         return _refs(await self.families.get(family))
 
     async def other_roots(self, register: Register) -> set[int]:
@@ -131,7 +165,9 @@ class Catalog:
             found = await gather(self.find, refs)
             after = await self.families.get(family)
             if (before and before.joins) == (after and after.joins):
-                return dict(zip(refs, found, strict=True))
+                registers = dict(zip(refs, found, strict=True))
+                # One that has left meanwhile must not look lost.
+                return {ref: registers[ref] for ref in _refs(after) if ref in registers}
         raise UnreachableError("clones are being made all the time")
 
 

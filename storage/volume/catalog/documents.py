@@ -53,7 +53,11 @@ class Documents(Generic[D]):
         return [one.name.removeprefix(self._prefix) for one in listed]
 
     async def all(self) -> list[D]:
-        """Return all documents, by name. Only those that changed since the last call are read."""
+        """Return all documents, in the order of their names."""
+        return list((await self.by_name()).values())
+
+    async def by_name(self) -> dict[str, D]:
+        """Return all documents. Only those that changed since the last call are read."""
 
         async def read(name: str) -> tuple[D | None, str | None]:
             cached = self._listed.get(name)
@@ -61,7 +65,7 @@ class Documents(Generic[D]):
 
         etags = await self.etags()
         self._listed = dict(zip(etags, await gather(read, etags), strict=True))
-        return [document for document, _ in self._listed.values() if document is not None]
+        return {name: found for name, (found, _) in self._listed.items() if found is not None}
 
     async def etags(self) -> dict[str, str]:
         """Return the ETag of each document by its name, without reading any."""

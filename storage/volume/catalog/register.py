@@ -398,7 +398,7 @@ class Family:
     """Volumes that descend from one by cloning. They number their segments together.
 
     Attributes:
-        members: id → key, oldest first.
+        members: id → key, oldest first. A family without any has ended.
         serial: the next that a segment gets.
         joins: grows whenever a member has taken a root of another.
         revision: grows with each change.

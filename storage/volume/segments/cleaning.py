@@ -19,7 +19,7 @@ from numpy.typing import NDArray
 from atoll.locks import Locks
 from atoll.log import get_logger
 from native.volume import BLOCK_BYTES, SEGMENT_BLOCKS_MAX, SEGMENT_SHIFT, SUM_BITS
-from storage.volume.catalog.register import Listing, Phase, Register
+from storage.volume.catalog.register import Family, Listing, Phase, Ref, Register
 from storage.volume.cluster import Found
 from storage.volume.errors import DamagedError, MissingError, UnreachableError
 from storage.volume.segments.adoption import Adoption
@@ -163,13 +163,30 @@ class Cleaner:
         """Forget a deleted volume, once its clones do not need its open segments."""
         if register.shared and await self._catalog.refs(register.family) != [register.ref]:
             await self.close(register)
+        elif register.log:  # so that a repetition closes nothing after the family has ended
+            change = partial(Register.closed_through, serial=register.log[-1].serial)
+            await self._catalog.change(register.ref, change, (Phase.DELETED,))
+        await self.leave(register.family, register.ref)
 
         def drop(now: Register | None) -> Register | None:
             return None if now and now.id == register.id else now
 
         await self._catalog.registers.change(register.key, drop)
-        self.liveness.request(register.family)
         await self._copies.discard([copy for one in register.log for copy in one.copies])
+
+    async def leave(self, family: str, ref: Ref) -> None:
+        """Remove a volume from its family, and have the blocks freed that only it needed."""
+        await self._catalog.leave(family, ref)
+        self.liveness.request(family)
+
+    async def is_deleted(self, family: str, ref: Ref) -> bool:
+        """Return whether a volume that has no register was deleted, and not lost."""
+        if await self._catalog.is_replaced(ref):
+            return True
+        if record := await self._catalog.families.get(family):
+            return ref.id not in record.members
+        # The record goes after the last segment. If any is left, the record was lost too.
+        return not await self._objects.listing(f"{family}/")
 
     async def copy_base(self, family: str) -> None:
         """Store the image that a family began with as its own segments, and give it back."""
@@ -179,27 +196,32 @@ class Cleaner:
         members = await self._catalog.members(family)
         if {one.phase for one in members.values() if one} == {Phase.MAKING}:
             raise MissingError("the image may not be borrowed yet")
+        record, stored = await self._catalog.families.get(family), []
         for number in segments_of(base.size_bytes):
             name = object_name(family, number)
-            if not await self._is_borrowing(family):
+            if not _is_borrowing(record):
                 break
             if not await self._objects.find(name):
                 image = await lender.find(base.origin)
                 if image is None or image.etag != base.etag:
                     raise DamagedError(f"the image {base.origin.name} is gone")
                 async with self._copies.budget.buffer(SEGMENT_BLOCKS_MAX * BLOCK_BYTES):
-                    await self._objects.put(name, await BaseSegment(image, number).closed(), None)
+                    pieces = await BaseSegment(image, number).closed()
+                    if await self._objects.put(name, pieces, None):
+                        stored.append(name)
                 self._readers.of(family).close(number)
-        await lender.give_back(base.origin, family)
-        copied = partial(replace, base=replace(base, origin=None))
-        if not await self._catalog.families.change(family, lambda now: now and copied(now)):
-            for late in await self._objects.listing(f"{family}/"):  # another node has ended it
-                await self._objects.delete(late.name, late.etag)
+            record = await self._catalog.families.get(family)
+        if not (record and record.members) and not any(await gather(self._catalog.find, members)):
+            # Another node may have ended the family without seeing these copies. If the records
+            # were lost instead, the image stays on loan, and the other segments must stay too.
+            for name in stored:
+                if late := await self._objects.find(name):
+                    await self._objects.delete(name, late.etag)
+        if record:
+            await lender.give_back(base.origin, family)
+            copied = partial(replace, base=replace(base, origin=None))
+            await self._catalog.families.change(family, lambda now: now and copied(now))
         self.liveness.request(family, walks=True)
-
-    async def _is_borrowing(self, family: str) -> bool:
-        base = await self._catalog.base(family)
-        return bool(base and base.origin) and any((await self._catalog.members(family)).values())
 
     async def clean(self, family: str, live_share_max: float, *, walks: bool = False) -> None:
         """Find a family's dead blocks now, and compact segments with at most this share live."""
@@ -208,3 +230,7 @@ class Cleaner:
             await self.liveness.walk(family)
         while await self.compactor.step(live_share_max) is not None:
             pass
+
+
+def _is_borrowing(record: Family | None) -> bool:
+    return bool(record and record.members and record.base and record.base.origin)

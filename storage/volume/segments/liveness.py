@@ -2,7 +2,7 @@
 
 Only stored roots count, because a crash undoes what a map in memory has overwritten. A block that
 they no longer lead to stays dead, so nodes need not agree, and old knowledge remains valid. Nothing
-is learned about a family while one of its registers or live pages cannot be read.
+is learned about a family while one of its registers or live pages is lost or cannot be read.
 """
 
 from __future__ import annotations
@@ -52,6 +52,7 @@ class FamilyState:
         dropped: roots that a register had, and that wait to be compared with the current ones.
         pinned: roots whose pages are being read.
         etags: of the objects that the last walk saw, once segment numbers are being reused.
+        lost: the members whose register was missing at the last look.
         needs_walk: whether dead blocks are known to be missing from `garbage`.
         walk_s: how long the last full walk took.
     """
@@ -60,6 +61,7 @@ class FamilyState:
     dropped: set[int] = field(default_factory=set)
     pinned: set[int] = field(default_factory=set)
     etags: dict[int, str] = field(default_factory=dict)
+    lost: set[Ref] = field(default_factory=set)
     needs_walk: bool = False
     walked_at: float = -math.inf
     walk_s: float = 0
@@ -148,6 +150,8 @@ class Liveness:
             self.families.pop(family, None)
             return
         borrowed = self._borrowed(family, record)
+        if await self._has_lost_members(family, state, members):
+            return
         if self._reuses_numbers(record) or not any(members.values()):
             state.needs_walk = True
             return
@@ -169,6 +173,16 @@ class Liveness:
         state.garbage.set_sizes(await self._sizes(family, unsized))
         state.garbage.trim(len(state.garbage))
         await self._forget_deleted(family, members)
+
+    async def _has_lost_members(self, family: str, state: FamilyState, members: Members) -> bool:
+        """Return whether some roots are unknown, so that any block may be in use."""
+        lost = await self._catalog.lost_members(members)
+        for ref in sorted(lost - state.lost):
+            log.warning("a volume's register is missing; keeping its data", volume=ref.key)
+        if state.lost and not lost:
+            state.needs_walk = True  # the roots that were dropped meanwhile were not compared
+        state.lost = lost
+        return bool(lost)
 
     async def _sizes(self, family: str, numbers: Collection[int]) -> dict[int, int]:
         """Return how many blocks some closed segments have."""
@@ -203,8 +217,10 @@ class Liveness:
         stored = {number_of(entry.name): entry for entry in listing}
         async with self.walking(family) as members:
             record = await self._catalog.families.get(family)
-            if not members or record is None:
-                return  # a family ends after its last segment, so this is no reason to delete any
+            if record is None or (record.members and not members):
+                return  # the record goes after the last segment, so its absence proves nothing
+            if await self._has_lost_members(family, state, members):
+                return
             borrowed = self._borrowed(family, record)
             live = Marks(stored.keys() - {*borrowed, *_open_segments(members)})
             if len(live.segments):
@@ -235,6 +251,7 @@ class Liveness:
         return segments_of(record.base.size_bytes)
 
     async def _forget_deleted(self, family: str, members: Members) -> None:
+        """Forget the members that were replaced, and the family if none is left."""
         gone = [ref for ref, register in members.items() if register is None]
         may_end = len(gone) == len(members)
 
@@ -244,7 +261,7 @@ class Liveness:
             kept = {id_: key for id_, key in record.members.items() if (key, id_) not in gone}
             return replace(record, members=kept) if kept else None if may_end else record
 
-        if gone:
+        if gone or may_end:
             await self._catalog.families.change(family, forget)
             self.request(family)
 
