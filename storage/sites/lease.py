@@ -54,6 +54,14 @@ class Lease:
             # A primary only fences, which is harmless beside a successor, but slow to repeat.
             self.scope.deadline = math.inf if seen.role is Role.PRIMARY else started_s + LEASE_S
 
+    async def confirm(self) -> None:
+        """Renew the lease now; if the role has changed, this cancels the holder's work.
+
+        The lease's deadline misses the time in which the machine was suspended. A record that was
+        read before this call, however, was not written by a client after a promotion.
+        """
+        await self.save()
+
     async def save(self, **fields: Any) -> None:
         """Like `update`, for fixed values."""
         await self.update(lambda record: record._replace(**fields))

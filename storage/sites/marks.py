@@ -99,16 +99,23 @@ class MarkedPrimary:
             await self._exchange()
 
     async def advance(self) -> bool:
-        """Replace the mark; return whether the logs may be cleared of what was applied so far."""
+        """Replace the mark; return whether the logs may be cleared of what was applied so far.
+
+        It always confirms the lease, which `storage.sites.mirror` relies on.
+        """
         ticket, failures = self._started + 1, self._failures
         async with self._lock:
             if self._failures != failures:  # it may have been restored since the caller's read
                 raise SourceDownError("the primary did not confirm its mark")
-            if self._finished < ticket and self._may_advance():  # concurrent callers share one
+            if self._finished < ticket:  # concurrent callers share one
                 self._started += 1
-                if self._lease.record.proposed is None or await self._exchange():
+                if self._may_advance() and (
+                    self._lease.record.proposed is None or await self._exchange()
+                ):
                     await self._lease.save(proposed=self._propose(self._lease.record.mark))
                     await self._exchange()
+                else:
+                    await self._lease.confirm()
                 self._finished = self._started
             return self._lease.record.is_marked or self._lease.record.mark == Mark()
 

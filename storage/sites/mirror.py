@@ -1,6 +1,9 @@
 """Makes subjects here equal to their present state at the primary.
 
 Only one task at a time reads and applies a subject, so an older state never follows a newer one.
+
+A suspended keeper may resume after a promotion, when clients write here. So it reads a record, then
+confirms its lease, and then changes only that record. Each read of the primary confirms the lease.
 """
 
 from __future__ import annotations
@@ -90,6 +93,7 @@ class Mirror:
     def __init__(self, site: Site, lease: Lease, primary: MarkedPrimary) -> None:
         self.recovery = Recovery(site, lease)
         self._site = site
+        self._lease = lease
         self._store = site.store
         self._accounts = lease.record.accounts
         self._primary = primary
@@ -228,7 +232,7 @@ class Mirror:
                 return False
             if self._store.records.recorder.lives(stored, container):
                 await self.recovery.keep(container, stored)
-                await self._versions.amend(container, remote)
+                await self._versions.amend(container, stored, remote)
                 return False
         elif remote is not None and _overwrites(remote, stored):
             await self.recovery.keep(container, stored)
@@ -266,7 +270,9 @@ class Mirror:
                 if subject.name:
                     key = None if state.value is None else KeyObject(*state.value)
                     keys = StoredKeys(self._site)
-                    directory = await keys.write(subject, key, self._accounts, rewrites=rewrites)
+                    directory = await keys.write(
+                        subject, key, self._accounts, self._lease.confirm, rewrites=rewrites
+                    )
                 elif subject.container:
                     await self._container(subject, BucketState(*state.value))
                 else:
@@ -283,7 +289,7 @@ class Mirror:
         account = await store.accounts.find(name)
         if values is None:  # while it has containers, the deletion of the last one comes here
             if account and not await store.list_containers(name, Query(1)):
-                await store.delete_account(name)
+                await store.accounts.delete(name, self._lease.confirm)
         else:
             # Even without changes: this supersedes an interrupted deletion that only a minority
             # has, which would otherwise spread later.
@@ -338,6 +344,7 @@ class Mirror:
                     if stored.container_id != container.id:  # only its rows are in this bucket
                         await self._versions.relist(container, stored)
                     else:
+                        await self._lease.confirm()
                         is_unknown = deleted < stored.created
                         await self.recovery.keep(container, stored, is_unknown=is_unknown)
                         is_empty &= await self._remove(container, stored)

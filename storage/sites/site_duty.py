@@ -14,7 +14,7 @@ from atoll.together import together
 from storage.duties.failures import WHOLE_DUTY, isolate
 from storage.importer.source import SourceError
 from storage.model.container import READ_ONLY
-from storage.model.errors import ContainerMissingError, StoreError
+from storage.model.errors import ContainerMissingError, StoreError, StoreFullError
 from storage.model.index import Index
 from storage.model.sites import Subject
 from storage.model.timestamp import milliseconds
@@ -141,7 +141,7 @@ class SiteDuty:
         self._follower = None
         # At a low priority, a busy machine lets the lease expire, and the work starts over.
         with self._raise_priority(), lease.scope:
-            await lease.update(_unchanged)
+            await lease.confirm()
             async with together() as nursery:
                 nursery.start_soon(renew)
                 fields = await self._work(lease)
@@ -158,6 +158,7 @@ class SiteDuty:
                 self._follower = Follower(site, lease, client)
                 return await self._follower.run()
         if record.role is Role.PROMOTING:
+            await self._keep_accounts(record)
             await self._mark(record, is_read_only=False)
             return {"role": Role.PRIMARY if record.has_standby else Role.ALONE}
         if record.is_writable:
@@ -178,6 +179,21 @@ class SiteDuty:
             "checkpoint": Checkpoint(),
             "scan": ScanPosition(),
         }
+
+    async def _keep_accounts(self, record: SiteRecord) -> None:
+        """Supersede each unfinished deletion of an account, which would take clients' new buckets.
+
+        A minority may have it already, or a suspended keeper may still send it.
+        """
+        accounts = self._site.store.accounts
+
+        async def keep(name: str) -> None:
+            with self._site.request(), suppress(StoreFullError):  # a full site is promoted too
+                if await accounts.find(name):
+                    await accounts.update(name, {})
+
+        listed, _ = await Exports(self._site, record.accounts).children(Subject(""), ("", b""))
+        await gather(keep, [name for name, _, _ in listed])
 
     async def _mark(self, record: SiteRecord, *, is_read_only: bool) -> bool:
         """Mark all followed containers; return whether any has changed."""

@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 from base64 import b64decode, b64encode
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import NamedTuple
 
 from storage.auth.access_keys import stored_key_sealer
 from storage.importer.source import SourceError
 from storage.model.container import ContainerRecord
-from storage.model.object import NULL_VERSION
+from storage.model.errors import PreconditionFailedError
+from storage.model.object import NULL_VERSION, ObjectRecord
 from storage.model.reserved import ACCESS_KEYS, DIRECTORIES, IAM_KEYS, SYSTEM_ACCOUNT
 from storage.model.sites import Subject, is_selected
 from storage.model.timestamp import ZERO
 from storage.node.decisions import read_payload
-from storage.proxy.engine import Attributes, BytesBody
+from storage.proxy.engine import Attributes, BytesBody, Condition
 from storage.proxy.system_containers import ensure_container
 from storage.s3.iam.directory_format import decode, encode, features_of
 from storage.s3.iam.model import Key
@@ -58,11 +59,18 @@ class StoredKeys:
         return record.changed, KeyObject(account, system, secret)
 
     async def write(
-        self, subject: Subject, new: KeyObject | None, accounts: Sequence[str], *, rewrites: bool
+        self,
+        subject: Subject,
+        new: KeyObject | None,
+        accounts: Sequence[str],
+        confirm: Callable[[], Awaitable[None]],
+        *,
+        rewrites: bool,
     ) -> Subject | None:
         """Store or delete an object, unless it belongs to an account that is not followed.
 
         Args:
+            confirm: may raise to prevent it. An object that is written after this call stays.
             rewrites: whether to store it even if it is unchanged.
 
         Returns:
@@ -80,10 +88,16 @@ class StoredKeys:
             # An earlier attempt may have failed between the key and its directory.
             return directory if directory and await self._is_older(directory, changed) else None
         container = await ensure_container(store, SYSTEM_ACCOUNT, subject.container)
+        await confirm()
+
+        def is_same(current: ObjectRecord | None) -> None:
+            if (current.changed if current else None) != (changed if old else None):
+                raise PreconditionFailedError("it has changed here meanwhile")
+
         if new is None:
-            await store.delete_object(container, subject.name)
+            await store.delete_object(container, subject.name, is_same)
         else:
-            await self._put(container, subject, new)
+            await self._put(container, subject, new, is_same)
         if old is not None or subject.container == DIRECTORIES:  # an empty one is leased too
             await store.lease_terms.run_out()
         return directory
@@ -92,7 +106,9 @@ class StoredKeys:
         _, record, _ = await self._site.store.look_up(*subject[:3])
         return record is not None and record.changed < timestamp
 
-    async def _put(self, container: ContainerRecord, subject: Subject, new: KeyObject) -> None:
+    async def _put(
+        self, container: ContainerRecord, subject: Subject, new: KeyObject, condition: Condition
+    ) -> None:
         store = self._site.store
         system, data = dict(new.system), b""
         if subject.container == DIRECTORIES:
@@ -102,7 +118,9 @@ class StoredKeys:
         elif subject.container == ACCESS_KEYS:
             system["secret"] = b64encode(self._fixed.seal(new.data, subject.name.encode())).decode()
         attributes, body = Attributes("", {}, system), BytesBody(data)
-        await store.put_object(container, subject.name, attributes, body, size_bytes=len(data))
+        await store.put_object(
+            container, subject.name, attributes, body, size_bytes=len(data), condition=condition
+        )
 
 
 def _convert(data: bytes, change: Callable[[bytes, bytes], bytes]) -> bytes:

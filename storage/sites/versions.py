@@ -11,7 +11,7 @@ from storage.importer.names import RECENT_MS
 from storage.importer.source import SourceChangedError, read_all
 from storage.importer.version_copy import VersionCopy
 from storage.model.container import ContainerRecord
-from storage.model.errors import UnavailableError
+from storage.model.errors import PreconditionFailedError, UnavailableError
 from storage.model.lock import HOLD, MODE, UNTIL, forbids, is_held
 from storage.model.master_keys import CONTENT_KEY
 from storage.model.mutation import Authority
@@ -54,6 +54,12 @@ def has_same_attributes(one: ObjectRecord, other: ObjectRecord) -> bool:
         for record in (one, other)
     )
     return not one.is_data or first == second
+
+
+def _require_same(seen: ObjectRecord, current: ObjectRecord | None) -> None:
+    """Refuse to change a version that differs from the one that the caller has seen."""
+    if current is None or current.created != seen.created or not has_same_attributes(seen, current):
+        raise PreconditionFailedError("it has changed here meanwhile")
 
 
 class _StoredBytes:
@@ -142,10 +148,17 @@ class Versions:
 
         await target.put_in_parts(upload.attributes, copy_parts)
 
-    async def amend(self, container: ContainerRecord, remote: ObjectRecord) -> None:
-        """Give a version the attributes of a record, but never weaken a compliance lock."""
+    async def amend(
+        self, container: ContainerRecord, seen: ObjectRecord, remote: ObjectRecord
+    ) -> None:
+        """Give a version the attributes of a record, but never weaken a compliance lock.
+
+        Raises:
+            PreconditionFailedError: the version is no longer as it was `seen`.
+        """
 
         def rewrite(stored: ObjectRecord, timestamp: Timestamp) -> ObjectRecord:
+            _require_same(seen, stored)
             at_s = milliseconds(remote.modified) / 1000
             is_weaker = forbids(stored.system, remote.system, at_s, bypass_governance=True)
             kept = _OF_SITE | {MODE, UNTIL} if is_weaker else _OF_SITE
@@ -170,14 +183,18 @@ class Versions:
 
         Raises:
             LockedError: a compliance lock protects it.
+            PreconditionFailedError: the version is no longer as in `stored`.
         """
         store, name, version = self._store, stored.name, stored.version_id
         if is_held(stored.system):
-            stored = stored._replace(system={**stored.system, HOLD: "OFF"})
-            await self.amend(container, stored)
+            held, stored = stored, stored._replace(system={**stored.system, HOLD: "OFF"})
+            await self.amend(container, held, stored)
         with self._site.request():
             if store.records.recorder.is_there(stored, container):
-                await store.delete_version(container, name, version, bypass_governance=True)
+                is_same = partial(_require_same, stored)
+                await store.delete_version(
+                    container, name, version, is_same, bypass_governance=True
+                )
             elif not await store.expire_object(container, name, version, stored.write_id):
                 raise UnavailableError("it has expired here, and could not be deleted")
 

@@ -19,6 +19,22 @@ CALLERS = {
     "DiscardPayload": {"proxy/payloads/copies.py": "a writer's own failed write"},
     "DeleteContainer": {"proxy/agreement/container_registers.py": "the engine's deletion"},
     "ForgetObject": {"proxy/objects/deletions.py": "a tombstone"},
+    "WithdrawRow": {
+        "proxy/registers/writes.py": "the rows of a writer's own failed write",
+        "proxy/registers/rows.py": "the rows of a withdrawn record",
+        "proxy/listings/accounts.py": "a report from a clock that was ahead",
+    },
+    "expire_object": {
+        "reaper/due.py": "the time that its client set has come",
+        "sites/versions.py": "the primary has deleted it",
+    },
+    "delete_account": {"swift/accounts.py": "a request", "services/account.py": "a request"},
+    "parts.drop": {
+        "proxy/multipart/part_reclaim.py": "the parts of an object that a client deleted",
+        "proxy/multipart/multipart.py": "replaced parts, and those of an aborted upload",
+        "importer/version_copy.py": "a copy's own parts, after it has failed",
+        "sites/uploads.py": "copied parts that the primary no longer has",
+    },
     "ForgetRow": {"proxy/listings/containers.py": "a deleted row"},
     "DropCollection": {"replicator/collection_return.py": "a listing on a device without a vote"},
     "PurgeRows": {"sharder/sharder.py": "the rows of a retired shard"},
@@ -43,12 +59,15 @@ ENGINE_DELETIONS = {
     "deletions.delete",
 }
 # These packages carry out requests and users' rules, or manage objects of their own.
-CLIENTS = ("auth/", "importer/", "s3/", "services/", "sites/", "swift/", "volume/")
+CLIENTS = ("auth/", "importer/", "s3/", "services/", "swift/", "volume/")
 ENGINE_CALLERS = {
     "proxy/store.py": "the engine itself",
     "proxy/objects/mass_deletion.py": "the engine itself",
     "proxy/system_containers.py": "wrappers, which count as deletions too",
     "proxy/multipart/uploads.py": "an abort deletes its upload",
+    "sites/versions.py": "the primary has deleted it",
+    "sites/mirror.py": "the primary has deleted it",
+    "sites/stored_keys.py": "the primary has deleted it",
     "fleet/move_orders.py": "a finished order",
 }
 

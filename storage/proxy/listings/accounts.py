@@ -8,7 +8,7 @@ reports that are owed to it, so its counters are exact. The updater delivers the
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from functools import partial, reduce
 
 import trio
@@ -223,13 +223,22 @@ class Accounts:
         if await self.find(account) is None:
             await self.update(account, {})
 
-    async def delete(self, account: str) -> None:
-        """Mark an account deleted, after collecting the reports that 0.4.0 would then refuse."""
+    async def delete(
+        self, account: str, confirm: Callable[[], Awaitable[None]] | None = None
+    ) -> None:
+        """Mark an account deleted, after collecting the reports that 0.4.0 would then refuse.
+
+        Args:
+            confirm: may raise to prevent it. Any update after this call undoes the deletion.
+        """
         held = await self.find(account)
         if held is None:
             raise AccountMissingError(account)
         await self._collect(self._hasher(account))
-        await self._write(held._replace(deleted=self._now(held)))
+        deleted = held._replace(deleted=self._now(held))
+        if confirm is not None:
+            await confirm()
+        await self._write(deleted)
         await self._let_leases_run_out(account)  # until all processes refuse new objects
 
     def _now(self, held: AccountRecord | None) -> Timestamp:

@@ -115,11 +115,12 @@ async def test_a_version_that_has_expired_only_here_is_copied_again(
     await a.put("key")
     bucket = await a.store.container(ACCOUNT, "photos")
     record = await a.store.object(bucket, "key")
-    expiring = {**record.system, "x-delete-at": str(a.site.now_ms() // 1000 + 5)}
-    await Versions(a.site).amend(bucket, record._replace(system=expiring))
+    expiry = {"x-delete-at": str(a.site.now_ms() // 1000 + 5)}
+    expiring = record._replace(system={**record.system, **expiry})
+    await Versions(a.site).amend(bucket, record, expiring)
     await b.catch_up()
     a.is_cut = True
-    await Versions(a.site).amend(bucket, record)
+    await Versions(a.site).amend(bucket, expiring, record)
     await trio.sleep(6)
     a.is_cut = False
     await assert_equal(a, b)
