@@ -315,14 +315,12 @@ class Volumes:
                 raise InUseError(f"{now.name} has snapshots, which have to go first: {names}")
             return _deleted(now)
 
-        try:
-            ref = (await self.catalog.named(key)).ref
-        except MissingError:
-            if not (lost := await self.catalog.find_lost(key)):
-                raise
+        is_missing = await self.catalog.registers.get(key) is None
+        if is_missing and (lost := await self.catalog.find_lost(key)):
             for family, member in lost.items():
                 await self.cleaner.leave(family, member)
             return
+        ref = (await self.catalog.named(key)).ref
         await self.catalog.change(ref, delete)
         self.deleted.add(ref)
         with suppress(*ERRORS):  # maintenance repeats it
