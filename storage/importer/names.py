@@ -56,12 +56,21 @@ class NameImporter:
 
     Args:
         had_deletions: whether the log of deletions had entries for the bucket at the start.
+        is_current: tells whether the run is still the import's latest, and has not ended.
 
     Attributes:
         is_down: whether the source has answered nothing during all attempts at some version.
     """
 
-    def __init__(self, bucket: SourceBucket, copier: Copier, *, had_deletions: bool) -> None:
+    def __init__(
+        self,
+        bucket: SourceBucket,
+        copier: Copier,
+        is_current: Callable[[], Awaitable[bool]],
+        *,
+        had_deletions: bool,
+    ) -> None:
+        self._is_current = is_current
         self._had_deletions = had_deletions
         self._bucket = bucket
         self._container = bucket.container.local
@@ -246,8 +255,7 @@ class NameImporter:
             return "unchanged"
 
         def change(current: ObjectRecord) -> Attributes:
-            if current.write_id != stored.write_id or not is_untouched(current):
-                raise PreconditionFailedError(current.name)
+            _require_untouched(stored, current)
             system = {key: value for key, value in current.system.items() if key not in MUTABLE}
             system |= {key: attributes.system[key] for key in MUTABLE if key in attributes.system}
             return attributes._replace(system=system | {FINGERPRINT: fingerprint(attributes)})
@@ -264,25 +272,25 @@ class NameImporter:
 
     async def _delete(self, name: str, version: bytes) -> str:
         """Delete a version that the source no longer has, unless it was changed here."""
-
-        def is_from_source(current: ObjectRecord | None, /) -> None:
-            if current is None or not is_untouched(current):
-                raise PreconditionFailedError(name)
-
         with suppress(PreconditionFailedError, ObjectMissingError):
             stored = await self._store.object(self._container, name, version)
-            is_from_source(stored)
+            if stored is None or not is_untouched(stored):
+                return ""
             listed = {record.version_id for record in await self._bucket.versions(name)}
-            if (
-                stored is not None
-                and version not in listed
-                and not await self._bucket.serves(stored)
-            ):
-                with self._copier.request():
-                    container = await self._writable()
-                    await self._store.delete_version(container, name, version, is_from_source)
-                return "deleted"
+            if version in listed or await self._bucket.serves(stored):
+                return ""
+            with self._copier.request():
+                if not await self._is_current():  # after the import, the source may be emptied
+                    return ""
+                is_same = partial(_require_untouched, stored)
+                await self._store.delete_version(await self._writable(), name, version, is_same)
+            return "deleted"
         return ""
+
+
+def _require_untouched(seen: ObjectRecord, current: ObjectRecord | None) -> None:
+    if current is None or current.write_id != seen.write_id or not is_untouched(current):
+        raise PreconditionFailedError(seen.name)
 
 
 def _reason(error: StoreError) -> str:

@@ -177,7 +177,7 @@ class _Run:
     async def _copy_names(self, bucket: SourceBucket) -> None:
         """Copy several names at once. The progress passes a name when all before it are done."""
         had_deletions = await DeletionLog(self._store).has_any(bucket.container, "")
-        importer = NameImporter(bucket, self._copier, had_deletions=had_deletions)
+        importer = NameImporter(bucket, self._copier, self._is_current, had_deletions=had_deletions)
         pending: deque[_Task] = deque()
         window = trio.Semaphore(AHEAD_MAX)
         send, receive = trio.open_memory_channel[_Task](CONNECTIONS_MAX * 16)
@@ -250,6 +250,13 @@ class _Run:
                 log.warning(
                     "cannot store an import's progress", name=self._job.name, reason=str(error)
                 )
+
+    async def _is_current(self) -> bool:
+        try:
+            self._if_current(await self._catalog.find(self._job.name))
+        except _SupersededError:
+            return False
+        return True
 
     def _if_current(self, stored: Import | None) -> Import:
         """Return the stored import, unless this run has been superseded."""
