@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import dataclass
 from functools import partial
 
 from atoll.world import wall_s
@@ -39,6 +40,17 @@ from storage.proxy.registers.rows import has_version_row
 from storage.proxy.registers.writes import HasVersionsError, Target
 from storage.replica import reads
 from storage.replica.interface import ReplicaFailedError
+
+
+@dataclass(frozen=True, slots=True)
+class IfNoncurrent:
+    """A condition for `delete_version` that also refuses to delete the name's current version."""
+
+    condition: Condition
+
+    def __call__(self, current: ObjectRecord | None, /) -> None:
+        """Check the other condition; only `Deletions` knows which version is current."""
+        self.condition(current)
 
 
 class Deletions:
@@ -111,6 +123,7 @@ class Deletions:
             version,
             judge,
             is_exact=condition is not None,
+            keeps_current=isinstance(condition, IfNoncurrent),
             authority=Authority.BYPASS if bypass_governance else Authority.CLIENT,
             marked=marked,
         )
@@ -242,6 +255,7 @@ class Deletions:
         judge: Judge,
         *,
         is_exact: bool = True,
+        keeps_current: bool = False,
         authority: Authority = Authority.CLIENT,
         marked: Mapping[str, str] | None = None,
     ) -> ObjectRecord:
@@ -259,6 +273,9 @@ class Deletions:
             if held is None or not held.is_visible:
                 raise VersionMissingError(target.object_name)
             judge(held)
+            # The devices refuse the deletion if the current version changes after this check.
+            if keeps_current and _is_current(sight, held):
+                raise PreconditionFailedError("the version has become the current one")
             is_locked = partial(protects, held.system, bypass_governance=is_bypassed)
             self._recorder.require_unlocked(held, is_locked)
             return sight, held
@@ -301,13 +318,17 @@ class Deletions:
         return found[-1]
 
 
+def _is_current(sight: Sight, held: ObjectRecord) -> bool:
+    head = sight.standing.head
+    return head is not None and head.write_id == held.write_id
+
+
 def _uncover(
     target: Target, sight: Sight, held: ObjectRecord, timestamp: Timestamp
 ) -> tuple[ObjectRecord | None, list[PutRow]]:
     """Return the current version after a deletion, and the listing rows that change with it."""
-    head = sight.standing.head
-    is_head = head is not None and head.write_id == held.write_id
-    left = sight.following if is_head else head
+    is_head = _is_current(sight, held)
+    left = sight.following if is_head else sight.standing.head
     newest = ZERO if left is None else left.changed
     if is_head:
         newest = max(timestamp, newest)

@@ -31,6 +31,7 @@ from storage.proxy.engine import Attributes, BytesBody, Engine
 from storage.proxy.multipart.errors import NoSuchUploadError
 from storage.proxy.multipart.multipart import Multipart
 from storage.proxy.multipart.uploads import UploadQuery
+from storage.proxy.objects.deletions import IfNoncurrent
 from storage.proxy.system_containers import ensure_container
 from storage.s3.attributes.tags import tags_of
 from storage.s3.attributes.versions import versioning_of
@@ -227,7 +228,7 @@ class Lifecycle:
         version: Version,
         report: LifecycleReport,
     ) -> None:
-        """Remove a version, unless it was replaced since it was listed."""
+        """Remove a version, unless it was replaced or has become current since it was listed."""
         written = None if entry.row is None else entry.row.created
 
         def is_unchanged(current: ObjectRecord | None, /) -> None:
@@ -242,7 +243,9 @@ class Lifecycle:
                 )
                 report.expired += 1
             else:
-                await self._engine.delete_version(bucket, entry.name, entry.version, is_unchanged)
+                is_current = version.replaced_s is None
+                condition = is_unchanged if is_current else IfNoncurrent(is_unchanged)
+                await self._engine.delete_version(bucket, entry.name, entry.version, condition)
                 report.removed += 1
         except (PreconditionFailedError, LockedError):
             report.kept += 1

@@ -93,6 +93,21 @@ async def test_a_version_stays_if_a_newer_one_is_deleted_after_the_listing(
     assert await versions(root) == set(written)
 
 
+async def test_a_version_stays_if_it_becomes_current_just_before_its_removal(root, monkeypatch):
+    (version, marker), store = await write(root, "a", "wd"), root._s3.memory.store
+    await set_rules(root, rule(**KEEP_A_WEEK))
+    pass_days(root._s3, 9)
+
+    async def restore_then_delete(*arguments):
+        monkeypatch.undo()
+        await root.call("DeleteObject", Bucket=BUCKET, Key="a", VersionId=marker)
+        return await store.delete_version(*arguments)
+
+    monkeypatch.setattr(store, "delete_version", restore_then_delete)
+    assert (await worker_of(root._s3).run_once()).kept == 1
+    assert await versions(root) == {version}
+
+
 @pytest.mark.parametrize("action", [KEEP_TWO, KEEP_A_WEEK])
 async def test_no_version_counts_twice_if_a_page_ends_at_an_overwritten_null_version(
     root, monkeypatch, action
