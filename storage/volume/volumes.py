@@ -318,13 +318,20 @@ class Volumes:
         is_missing = await self.catalog.registers.get(key) is None
         if is_missing and (lost := await self.catalog.find_lost(key)):
             for family, member in lost.items():
-                await self.cleaner.leave(family, member)
-            return
+                await self._give_up(family, member)
+            if await self.catalog.registers.get(key) is None:
+                return
         ref = (await self.catalog.named(key)).ref
         await self.catalog.change(ref, delete)
         self.deleted.add(ref)
         with suppress(*ERRORS):  # maintenance repeats it
             await self.accounting.check(ref.id)
+
+    async def _give_up(self, family: str, ref: Ref) -> None:
+        """Delete a lost volume through a new register, which supersedes any that a disk returns."""
+        deleted = Register(ref.key, ref.id, family, BLOCK_BYTES, made_s=0, phase=Phase.DELETED)
+        await self.catalog.registers.change(ref.key, lambda now: now or deleted)
+        await self.remove(ref)
 
     async def remove(self, ref: Ref) -> None:
         """Take away what is left of a volume that was deleted, or never became ready."""

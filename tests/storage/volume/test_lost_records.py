@@ -117,6 +117,22 @@ async def test_deleting_or_replacing_a_lost_volume_frees_its_space(autojump_cloc
             await node.volumes.delete(A)
 
 
+async def test_deleting_a_lost_volume_supersedes_its_register(autojump_clock, monkeypatch):
+    """Otherwise a disk could bring the volume back, although its family no longer lists it."""
+
+    async def note_then_delete(objects, name, *arguments):
+        deleted.append(name)
+        return await delete(objects, name, *arguments)
+
+    delete, deleted = ModelObjects.delete, []
+    async with nodes() as (node,):
+        await fill(node, A, 1)
+        await lose(node, "volumes/")
+        monkeypatch.setattr(ModelObjects, "delete", note_then_delete)
+        await node.volumes.delete(A)
+        assert f"volumes/{A}" in deleted
+
+
 @pytest.mark.parametrize("step", range(6))
 async def test_an_interrupted_removal_frees_all_space(autojump_clock, monkeypatch, step):
     def failing(real):
