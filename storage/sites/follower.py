@@ -80,6 +80,7 @@ class Follower:
     def __init__(self, site: Site, lease: Lease, primary: PrimaryClient) -> None:
         record = lease.record
         self._site = site
+        self._lease = lease
         self._accounts = record.accounts
         self._primary = primary
         self._marked = MarkedPrimary(site, lease, primary)
@@ -182,6 +183,7 @@ class Follower:
 
     async def _inherit(self) -> None:
         digest, rows = await self._primary.call("credentials")
+        await self._lease.confirm()
         await inherit(self._site, self._accounts, [Credential(*row) for row in rows])
         self._credentials = digest
 

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import trio
 
-from storage.node.site_record import Role, SiteRecord, update_site
+from storage.node.site_record import Role, SiteRecord, read_site, update_site
 from storage.sites.site import Site
 
 LEASE_S: Final = 15.0
@@ -38,8 +38,7 @@ class Lease:
         seen, holder = self._seen, self._node_id
 
         def checked(record: SiteRecord) -> SiteRecord:
-            is_ours = record.holder == holder or record.renewals == seen.renewals
-            if not is_ours or (record.role, record.secret) != (seen.role, seen.secret):
+            if self._is_superseded(record):
                 raise _SupersededError
             return change(record._replace(holder=holder, renewals=record.renewals + 1))
 
@@ -49,19 +48,30 @@ class Lease:
                 with self._site.request():
                     self.record = await update_site(self._site.store, checked)
             except _SupersededError:
-                self.scope.cancel()
-                await trio.sleep_forever()
+                await self._give_up()
             # A primary only fences, which is harmless beside a successor, but slow to repeat.
             self.scope.deadline = math.inf if seen.role is Role.PRIMARY else started_s + LEASE_S
 
     async def confirm(self) -> None:
-        """Renew the lease now; if the role has changed, this cancels the holder's work.
+        """Cancel the holder's work now, if the role has changed or another keeper has the lease.
 
         The lease's deadline misses the time in which the machine was suspended. A record that was
         read before this call, however, was not written by a client after a promotion.
         """
-        await self.save()
+        with self._site.request():
+            record, _ = await read_site(self._site.store)
+        if self._is_superseded(record):
+            await self._give_up()
 
     async def save(self, **fields: Any) -> None:
         """Like `update`, for fixed values."""
         await self.update(lambda record: record._replace(**fields))
+
+    def _is_superseded(self, record: SiteRecord) -> bool:
+        seen = self._seen
+        is_ours = record.holder == self._node_id or record.renewals == seen.renewals
+        return not is_ours or (record.role, record.secret) != (seen.role, seen.secret)
+
+    async def _give_up(self) -> None:
+        self.scope.cancel()
+        await trio.sleep_forever()

@@ -333,6 +333,7 @@ class Mirror:
     async def _delete_container(self, subject: Subject, deleted: bytes, is_quick: bool) -> None:
         store, account, name = self._store, subject.account, subject.container
         container, is_empty = await store.container(account, name), True
+        await self._lease.confirm()
         if container is not None and RECOVERED not in container.values:
             async with aclosing(local_versions(store, container)) as entries:
                 async for entry in entries:

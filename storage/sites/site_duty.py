@@ -141,7 +141,7 @@ class SiteDuty:
         self._follower = None
         # At a low priority, a busy machine lets the lease expire, and the work starts over.
         with self._raise_priority(), lease.scope:
-            await lease.confirm()
+            await lease.update(_unchanged)
             async with together() as nursery:
                 nursery.start_soon(renew)
                 fields = await self._work(lease)

@@ -138,6 +138,14 @@ async def test_a_deleted_bucket_takes_no_later_object(sites, promoted, monkeypat
     assert await standby.get("key") == b"client"
 
 
+async def test_a_later_bucket_of_the_name_stays(sites, promoted, autojump_clock):
+    primary, standby = sites
+    async with promoted(Mirror, "_delete_container", partial(primary.call, "DeleteBucket")):
+        await standby.call("DeleteBucket")
+        await standby.call("CreateBucket")
+    assert await standby.store.container(ACCOUNT, "photos")
+
+
 async def test_a_version_that_a_client_has_changed_since_stays(sites, promoted, autojump_clock):
     primary, standby = sites
     await primary.call("PutBucketVersioning", **VERSIONED)
