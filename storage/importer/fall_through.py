@@ -43,6 +43,7 @@ from storage.model.object import NULL_VERSION, ObjectRecord, State
 from storage.model.timestamp import ZERO, Timestamp
 from storage.model.version_rows import VersionEntry, VersionQuery
 from storage.proxy.engine import Condition, Deletion, OpenedPayload, Versioning
+from storage.proxy.objects.deletions import IfNoncurrent
 from storage.proxy.objects.grafts import Graft
 from storage.proxy.policy_moves import change_at_home
 from storage.proxy.store import Store
@@ -176,6 +177,10 @@ class FallThrough:
     ) -> ObjectRecord:
         """Delete a version for good, on whichever side it is. The source is never changed."""
         store = self._store
+        if isinstance(condition, IfNoncurrent):  # only the devices can check it, so it must be here
+            deleted = await store.delete_version(container.local, name, version, condition)
+            await self._deletions.add(container, name, version)
+            return deleted
         record = await self.find(container, name, version)
         if record is None:
             if condition is None and await self._bucket(container) is None:

@@ -319,7 +319,7 @@ class Volumes:
         if is_missing and (lost := await self.catalog.find_lost(key)):
             for family, member in lost.items():
                 await self._give_up(family, member)
-            if await self.catalog.registers.get(key) is None:
+            if not any(await gather(self.catalog.find, lost.values())):  # or one has returned
                 return
         ref = (await self.catalog.named(key)).ref
         await self.catalog.change(ref, delete)

@@ -9,8 +9,10 @@ from trio.testing import MockClock
 
 from storage.importer import fall_through
 from storage.importer.catalog import ImportState
+from storage.model.errors import ObjectMissingError, PreconditionFailedError
 from storage.model.listing import Query
 from storage.model.object import NULL_VERSION
+from storage.proxy.objects.deletions import IfNoncurrent
 from tests.storage.importer.migration import BUCKET, Migration, foreign, migration
 from tests.storage.s3.s3_harness import ApiError
 
@@ -185,3 +187,19 @@ async def test_a_client_always_sees_one_history(
         assert (await both.run()).state is ImportState.COMPLETE
         await check()
         assert await both.differences() == []
+
+
+@pytest.mark.parametrize("is_fetched", [False, True])
+async def test_a_rule_for_noncurrent_versions_spares_the_current_one(both, is_fetched):
+    await both.create(versioned=True)
+    await both.old.put("key")
+    await both.start()
+    store = both.target.memory.store
+    container = await store.container("AUTH_test", BUCKET)
+    if is_fetched:
+        await store.imports.fetch(container, "key", None, None)
+    version = (await store.object(container, "key")).version_id
+    with pytest.raises((ObjectMissingError, PreconditionFailedError)):
+        await store.delete_version(container, "key", version, IfNoncurrent(lambda _: None))
+    assert (await both.copy()).progress.tally.kept == 0
+    assert await both.new.get("key") == b"data"
