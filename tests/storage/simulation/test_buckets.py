@@ -11,6 +11,7 @@ from atoll.cluster import update_cluster
 from storage.model.errors import OutcomeUnknownError, StoreError
 from storage.model.listing import Query
 from storage.model.reserved import configuration_of, parts_of
+from storage.model.versions import read_records
 from storage.reaper.parts import PartSweeper
 from storage.s3.configuration import Configurations
 from storage.simulation import run
@@ -21,6 +22,7 @@ from storage.simulation.buckets.model import Bucket, Content
 from storage.simulation.buckets.session import Request
 from storage.simulation.buckets.successors import RecreatedAccounts
 from storage.simulation.buckets.upload import Upload
+from storage.simulation.buckets.watch import NeedWatch
 from storage.simulation.buckets.workload import Workload
 from storage.simulation.faults import DATA
 from storage.simulation.machine import SWIFT
@@ -201,6 +203,24 @@ class LostKey(Stored):
 )
 def test_a_loss_is_noticed_without_a_read(simulate_alone, workload, message):
     assert message in simulate_alone(workload).violation
+
+
+class Idle(Stored):
+    async def run_round(self):
+        await self.client.delete("other")
+
+
+@pytest.mark.slow
+def test_a_write_that_only_a_replay_has_stored_is_no_loss(simulate_alone, monkeypatch):
+    """The checks do not see the commits of a journal's replay."""
+    follow = NeedWatch._follow_name
+
+    def follow_deletions(watch, commit, prefix):
+        is_data = any(record.is_data for record in read_records(commit.after, prefix))
+        return not is_data and follow(watch, commit, prefix)
+
+    monkeypatch.setattr(NeedWatch, "_follow_name", follow_deletions)
+    assert not simulate_alone(Idle).violation
 
 
 class LostPolicyOfSuccessor(RecreatedAccounts):
