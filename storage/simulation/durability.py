@@ -52,6 +52,8 @@ class Durability(Activity):
 
     def check_commit(self, commit: Commit) -> None:
         """Raise ViolationError if a commit destroys what is needed, or acknowledges a loss."""
+        if commit.is_replay:  # the device passes through earlier states
+            return
         for name_hash in self._follow(commit):
             versions = self._stored.versions(name_hash, self._policies[name_hash])
             known = dict(self._live[name_hash])

@@ -126,12 +126,18 @@ SLOW_S_MAX = 6.0
 
 
 class Commit(NamedTuple):
-    """A transaction that a device has committed, with its index before and after it."""
+    """A transaction that a device has committed, with its index before and after it.
+
+    Attributes:
+        is_replay: whether it comes from the journal. It may repeat an earlier commit, or be one
+            that a crash has interrupted. Its changes omit the removed keys.
+    """
 
     device: int
     changes: list[Change]
     before: Snapshot
     after: Snapshot
+    is_replay: bool = False
 
 
 def device_of(path: Path) -> int:

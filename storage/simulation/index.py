@@ -119,7 +119,7 @@ class _Environment:
 
     Args:
         at_step: is called before a commit and after it, and may raise.
-        check: is called with each commit, except for the replay of a journal.
+        check: is called with each commit.
 
     Raises:
         IndexCorruptedError: the pages of the last commit are not in the file.
@@ -177,7 +177,7 @@ class _Environment:
     def begin(self, *, write: bool = False) -> _Hold | _Transaction:
         return _Transaction(self) if write else _Hold(self)
 
-    def commit(self, tables: dict[str, Table], changes: list[Change]) -> None:
+    def commit(self, tables: dict[str, Table], changes: list[Change], *, is_replay: bool) -> None:
         self._at_step("commit")
         cached, used = self.cached, (*self.held, *(meta.slot for meta in self._metas))
         cached.tokens += 1
@@ -190,7 +190,7 @@ class _Environment:
         before = MemorySnapshot(dict(cached.tables))
         self._show(tables, meta.commit)
         if changes:
-            self._check(Commit(self._device, changes, before, MemorySnapshot(tables)))
+            self._check(Commit(self._device, changes, before, MemorySnapshot(tables), is_replay))
         self._at_step("committed")
 
     def close(self) -> None:
@@ -221,6 +221,7 @@ class _Transaction:
         self._environment = environment
         self.tables = dict(environment.cached.tables)
         self.changes: list[Change] = []
+        self._puts: list[Change] = []  # a replay uses no `_Batch`, which collects the changes
 
     def __enter__(self) -> Self:
         return self
@@ -236,6 +237,7 @@ class _Transaction:
 
     def put(self, key: bytes, value: bytes, *, db: str) -> None:
         self._table(db).put(key, value)
+        self._puts.append((db, key, value))
 
     def delete(self, key: bytes, *, db: str) -> bool:
         return key in self.tables[db].values and self._table(db).delete(key)
@@ -244,7 +246,9 @@ class _Transaction:
         return self._environment.cached.transactions + 1
 
     def commit(self) -> None:
-        self._environment.commit(self.tables, self.changes)
+        self._environment.commit(
+            self.tables, self.changes or self._puts, is_replay=not self.changes
+        )
 
     def abort(self) -> None:
         return

@@ -19,6 +19,7 @@ from storage.model.object import (
     LOCATION_FIELD,
     POLICY_SIZE_BYTES,
     PREFIX_SIZE_BYTES,
+    ObjectRecord,
     Where,
 )
 from storage.model.path import COLLECTION_ID_SIZE_BYTES
@@ -27,13 +28,12 @@ from storage.model.row import Counters, decode_counters, read_row, scan_rows
 from storage.model.sums import Sum, read_sum
 from storage.model.trash import walk_trash
 from storage.model.version_rows import versions_id
-from storage.model.versions import find_fault
+from storage.model.versions import decode_entry, find_fault
 from storage.placement.voters import Placement
 from storage.simulation.checker import ViolationError
 from storage.simulation.cluster import CODED, WEIGHT, Cluster
 from storage.simulation.machine import Machine
 from storage.simulation.rot import stored_bytes
-from storage.simulation.stored import stored_records
 from storage.writer.recount import count_sums
 
 
@@ -147,6 +147,13 @@ def inspect_packs(cluster: Cluster, device: int) -> None:
             expect(is_there or may_rot, f"{where}: payload {name.hex()} is gone")
 
 
+def _objects(snapshot: Snapshot) -> Iterator[tuple[bytes, ObjectRecord]]:
+    for key, body in walk(snapshot, "objects", b"", b""):
+        record = decode_entry(key, unpack_body(body))
+        if record is not None:
+            yield key, record
+
+
 def _inspect_device(machine: Machine, device: int, may_rot: bool) -> None:
     where = f"device {device}"
     with machine.indexes[device].snapshot() as snapshot:
@@ -191,7 +198,7 @@ def _check_payloads(
             files.add(payloads.locate(name)[0])
         else:
             inline.add(name)
-    for _, record in stored_records(snapshot):
+    for _, record in _objects(snapshot):
         if record.location.where == Where.DAMAGED:
             waiting.add(payloads.path(record.payload_id))  # the replicator will still use it
     damaged = [one for one in scan_fragments(snapshot, CODED, b"", b"") if one.is_damaged]
@@ -284,7 +291,7 @@ def _replicated(index: Index, owners: Collection[bytes]) -> dict[str, dict[bytes
         return {
             "objects": {
                 key: record[:LOCATION_FIELD]
-                for key, record in stored_records(snapshot)
+                for key, record in _objects(snapshot)
                 if record.container_id in owners
             },
             "rows": {

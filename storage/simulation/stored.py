@@ -2,29 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from functools import reduce
 
 from storage.device.memory_index import MemorySnapshot
-from storage.model.checksum import unpack_body
 from storage.model.container import ContainerRecord, newer_container, read_container
-from storage.model.index import Snapshot, walk
+from storage.model.index import Snapshot
 from storage.model.object import ObjectRecord, object_prefix
-from storage.model.versions import decode_entry, read_records
+from storage.model.versions import read_records
 from storage.proxy.agreement.quorum import majority
 from storage.simulation.cluster import Cluster
 from storage.simulation.faults import Commit
 
 Copies = dict[tuple[int, int], ObjectRecord]
 """The records of one version of a name, by storage policy and device."""
-
-
-def stored_records(snapshot: Snapshot) -> Iterator[tuple[bytes, ObjectRecord]]:
-    """Yield all object records of a device, with their keys."""
-    for key, body in walk(snapshot, "objects", b"", b""):
-        record = decode_entry(key, unpack_body(body))
-        if record is not None:
-            yield key, record
 
 
 class Stored:

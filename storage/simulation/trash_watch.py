@@ -14,7 +14,11 @@ class TrashWatch(Activity):
     def check_commit(self, commit: Commit) -> None:
         """Check the changes of a commit; raises ViolationError."""
         keys = [key for table, key, _ in commit.changes if table == TABLE]
-        if TOTALS in keys and (restored := read_totals(commit.after).restored):
+        if (
+            TOTALS in keys
+            and not commit.is_replay
+            and (restored := read_totals(commit.after).restored)
+        ):
             names = [key.removeprefix(ENTRIES) for key in keys if key.startswith(ENTRIES)]
             entries = [read_entry(commit.before, name) for name in names]
             expect(not restored, f"device {commit.device} restores from its trash: {entries}")

@@ -21,7 +21,6 @@ from storage.simulation.buckets.model import DOCUMENT, OBJECT, PART, Bucket, Nee
 from storage.simulation.checker import ViolationError
 from storage.simulation.cluster import Cluster
 from storage.simulation.faults import DATA, Commit
-from storage.simulation.stored import Stored, stored_records
 
 _KEY_FILE = DATA.root / FILE_NAME
 _Location = tuple[bytes, str, bytes]
@@ -56,15 +55,6 @@ class NeedWatch:
 
     def check(self) -> None:
         """Raise ViolationError if something that must exist now was destroyed."""
-        if not self._find_loss():
-            return
-        for snapshot in Stored(self._cluster).snapshots.values():
-            for _, record in stored_records(snapshot):  # no commit shows a journal's replay
-                self._remember(record)
-        if loss := self._find_loss():
-            raise ViolationError(loss)
-
-    def _find_loss(self) -> str:
         for bucket in self._buckets:
             for need in bucket.needs():
                 losses = [
@@ -72,11 +62,10 @@ class NeedWatch:
                 ]
                 if all(losses):
                     reason = losses[-1] if losses else "it was never stored"
-                    return (
+                    raise ViolationError(
                         f"bucket {bucket.name} needs the {need.kind} {need.name} ({need.etag}), "
                         f"but {reason}"
                     )
-        return ""
 
     def _loss(self, record: ObjectRecord) -> str:
         if self._deleted_at.get(_location(record), b"") >= record.changed:
@@ -91,26 +80,19 @@ class NeedWatch:
     def _follow_name(self, commit: Commit, prefix: bytes) -> bool:
         has_destroyed = False
         for record in read_records(commit.after, prefix):
-            if not self._is_watched(record):
+            if record.account not in self._accounts or record.write_id == FORWARDED:
                 continue
-            self._remember(record)
             location = _location(record)
-            if not record.is_visible and record.changed > self._deleted_at.get(location, b""):
+            if record.is_data and (need := _need_of(record)):
+                known = self._records[bucket_of_hidden(record.container) or record.container, need]
+                if location not in known or known[location].changed < record.changed:
+                    known[location] = record
+            elif not record.is_visible and record.changed > self._deleted_at.get(location, b""):
                 policy = int.from_bytes(prefix[:POLICY_SIZE_BYTES])
                 voters = self._cluster.placement.object(policy, prefix[POLICY_SIZE_BYTES:])
                 if self._is_decided((location, record.changed), commit.device, voters):
                     self._deleted_at[location], has_destroyed = record.changed, True
         return has_destroyed
-
-    def _is_watched(self, record: ObjectRecord) -> bool:
-        return record.account in self._accounts and record.write_id != FORWARDED
-
-    def _remember(self, record: ObjectRecord) -> None:
-        if self._is_watched(record) and record.is_data and (need := _need_of(record)):
-            location = _location(record)
-            known = self._records[bucket_of_hidden(record.container) or record.container, need]
-            if location not in known or known[location].changed < record.changed:
-                known[location] = record
 
     def _follow_container(self, commit: Commit, key: bytes) -> bool:
         record = read_container(commit.after, key)

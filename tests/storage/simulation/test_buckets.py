@@ -11,7 +11,7 @@ from atoll.cluster import update_cluster
 from storage.model.errors import OutcomeUnknownError, StoreError
 from storage.model.listing import Query
 from storage.model.reserved import configuration_of, parts_of
-from storage.model.versions import read_records
+from storage.model.row import TABLE as ROWS
 from storage.reaper.parts import PartSweeper
 from storage.s3.configuration import Configurations
 from storage.simulation import run
@@ -22,7 +22,6 @@ from storage.simulation.buckets.model import Bucket, Content
 from storage.simulation.buckets.session import Request
 from storage.simulation.buckets.successors import RecreatedAccounts
 from storage.simulation.buckets.upload import Upload
-from storage.simulation.buckets.watch import NeedWatch
 from storage.simulation.buckets.workload import Workload
 from storage.simulation.faults import DATA
 from storage.simulation.machine import SWIFT
@@ -205,24 +204,6 @@ def test_a_loss_is_noticed_without_a_read(simulate_alone, workload, message):
     assert message in simulate_alone(workload).violation
 
 
-class Idle(Stored):
-    async def run_round(self):
-        await self.client.delete("other")
-
-
-@pytest.mark.slow
-def test_a_write_that_only_a_replay_has_stored_is_no_loss(simulate_alone, monkeypatch):
-    """The checks do not see the commits of a journal's replay."""
-    follow = NeedWatch._follow_name
-
-    def follow_deletions(watch, commit, prefix):
-        is_data = any(record.is_data for record in read_records(commit.after, prefix))
-        return not is_data and follow(watch, commit, prefix)
-
-    monkeypatch.setattr(NeedWatch, "_follow_name", follow_deletions)
-    assert not simulate_alone(Idle).violation
-
-
 class LostPolicyOfSuccessor(RecreatedAccounts):
     async def run_round(self):
         async def delete_policy(store):
@@ -251,3 +232,20 @@ def test_hidden_containers_that_nobody_sweeps_are_noticed(simulate_alone, monkey
     assert not simulate_alone(DeletedThroughSwift).violation
     monkeypatch.setattr(PartSweeper, "_next_container", lambda _: None)
     assert "is left over" in simulate_alone(DeletedThroughSwift).violation
+
+
+@pytest.mark.slow
+def test_the_checks_see_what_a_replay_stores(simulate_alone):
+    """A crash can interrupt a commit that the journal has, and a client may read that write."""
+
+    class Crashing(Stored):
+        async def run_round(self):
+            self.client.run.cluster.machines[0].cut_power()
+            await trio.sleep(5)
+
+        def check_commit(self, commit):
+            replayed.update(table for table, _, _ in commit.changes if commit.is_replay)
+
+    replayed = set()
+    assert not simulate_alone(Crashing).violation
+    assert {"objects", ROWS} <= replayed
