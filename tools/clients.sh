@@ -40,6 +40,7 @@ done
 ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 || missing="$missing postgresql"
 [ -x /usr/sbin/mariadbd ] || missing="$missing mariadb-server-core mariadb-client-core"
 command -v mariadb-dump >/dev/null || missing="$missing mariadb-client"
+[ -x /usr/sbin/xfs_growfs ] || missing="$missing xfsprogs"
 [ -x /usr/sbin/slapd ] || missing="$missing slapd"
 [ -x /usr/sbin/nft ] || missing="$missing nftables"
 [ -x /usr/sbin/nginx ] || missing="$missing nginx"

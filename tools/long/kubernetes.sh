@@ -8,7 +8,6 @@ folder=$(realpath -m build/kubernetes)
 say() { echo "kubernetes: $*" >&2; }
 # shellcheck source=tools/apt.sh
 . tools/apt.sh
-[ -x /usr/sbin/mkfs.xfs ] || apt_install xfsprogs # the driver's default file system
 
 [ ! -x "$folder/bin/csi-sanity" ] || [ ! -x "$folder/conda/bin/helm" ] || exit 0
 for program in micromamba go apt-get; do
