@@ -6,8 +6,6 @@ cd "$(dirname "$0")/../.."
 folder=$(realpath -m build/kubernetes)
 
 say() { echo "kubernetes: $*" >&2; }
-# shellcheck source=tools/apt.sh
-. tools/apt.sh
 
 [ ! -x "$folder/bin/csi-sanity" ] || [ ! -x "$folder/conda/bin/helm" ] || exit 0
 for program in micromamba go apt-get; do
