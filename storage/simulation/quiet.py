@@ -8,6 +8,7 @@ listings and counters with objects, and versions with their listing. Then it exa
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import ExitStack
 from dataclasses import replace
 
 import trio
@@ -39,6 +40,7 @@ from storage.simulation.cluster import (
     Cluster,
 )
 from storage.simulation.doors.exchange import ACCOUNT
+from storage.simulation.faults import Commit
 from storage.simulation.inspection import expect, find_difference, inspect_cluster, inspect_indexes
 from storage.simulation.machine import Machine
 from storage.simulation.workload import Client
@@ -338,20 +340,31 @@ class Quiet:
         """Compare the ledger with a count of the disks; return whether that was conclusive.
 
         Keepers continue to work in the meantime. So the ledger has to agree only if the disks held
-        the same before and after it was read.
+        the same for as long as it was read. Counting after each commit is slow, so that starts
+        only after a difference.
 
         Args:
             away: a device whose copies are not counted, as if an operator wanted to remove it.
         """
-        for _ in range(LEDGER_ATTEMPTS_MAX):
-            before = self._count(away)
-            counts = await self._anyone(lambda _: self._read_ledger(away))
-            if counts.silent.difference(self._cluster.lost) or before != self._count(away):
-                continue
-            expect(
-                _numbers(counts) == before, f"the ledger says {_numbers(counts)}, disks {before}"
-            )
-            return True
+        is_suspect, states = False, list[object]()
+
+        def count_again(_: Commit) -> None:
+            if is_suspect:
+                states.append(self._count(away))
+
+        with ExitStack() as stack:
+            self._cluster.faults.commit_checks.append(count_again)
+            stack.callback(self._cluster.faults.commit_checks.remove, count_again)
+            for _ in range(LEDGER_ATTEMPTS_MAX):
+                states[:] = [before := self._count(away)]
+                counts = await self._anyone(lambda _: self._read_ledger(away))
+                has_changed = any(state != before for state in (*states, self._count(away)))
+                if has_changed or counts.silent.difference(self._cluster.lost):
+                    continue
+                if _numbers(counts) == before:
+                    return True
+                expect(not is_suspect, f"the ledger says {_numbers(counts)}, disks {before}")
+                is_suspect = True
         return False
 
     async def _read_ledger(self, away: int | None) -> CopyCounts:

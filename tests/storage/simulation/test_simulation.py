@@ -225,6 +225,21 @@ def test_a_ledger_that_can_never_be_compared_fails_the_run(monkeypatch) -> None:
         assert "the ledger cannot be checked" in simulate(0, 10).violation
 
 
+@pytest.mark.slow
+def test_the_ledger_may_report_a_state_that_passed_while_it_was_read(monkeypatch) -> None:
+    async def read_during_a_short_state(quiet, away):
+        counts = await read(quiet, away)
+        monkeypatch.setattr(Quiet, "_read_ledger", read)
+        counts.rings.clear()  # the disks differ from this both before and after the call
+        return counts
+
+    read = Quiet._read_ledger
+    monkeypatch.setattr(run, "ACTIVITIES", ())
+    monkeypatch.setattr(Quiet, "_read_ledger", read_during_a_short_state)
+    with ALONE.applied(), suffering().applied():
+        assert not simulate(0, 10).violation
+
+
 def refuse_broken_patch(violation: str) -> None:
     """Only a check finds a planted bug. An exception means that its patch no longer fits."""
     assert not violation.startswith("unexpected "), f"the patch itself fails: {violation}"
