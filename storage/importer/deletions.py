@@ -19,7 +19,7 @@ class DeletionLog:
         self._engine = engine
 
     async def add(self, container: ContainerRecord, name: str, version: bytes) -> None:
-        """Record a deletion, before it is carried out unless the devices may still refuse it."""
+        """Record a deletion. Call this first, or afterwards if the devices may refuse it."""
         log, attributes = await self._log(), Attributes("", {}, {})
         key = _key(container, name, version)
         await self._engine.put_object(log, key, attributes, BytesBody(), size_bytes=0)

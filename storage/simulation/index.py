@@ -57,6 +57,12 @@ class CachedIndex(MemoryIndex):
         self.tokens = 0
         self.users: list[Process] = []
 
+    def frozen(self) -> MemoryIndex:
+        """Return the present state, for reading. This is cheap, as commits replace their tables."""
+        other = MemoryIndex()
+        other.tables, other.failed = dict(self.tables), self.failed
+        return other
+
     def copy(self) -> CachedIndex:
         """Return a copy that no process has open."""
         other = CachedIndex()

@@ -7,8 +7,8 @@ listings and counters with objects, and versions with their listing. Then it exa
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
-from contextlib import ExitStack
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import replace
 
 import trio
@@ -108,7 +108,7 @@ class Quiet:
         else:
             raise ViolationError(f"devices {waiting} are not filled, or clocks seem to be off")
         for _ in range(HEAL_S_MAX):
-            found = self._look_at_disks(None, reads_payloads=has_rotted)
+            found = self._fsck(self._devices(None), reads_payloads=has_rotted)
             if not (found.damages or found.counts.short or self._owes_rows()):
                 return
             await trio.sleep(1)
@@ -340,32 +340,40 @@ class Quiet:
         """Compare the ledger with a count of the disks; return whether that was conclusive.
 
         Keepers continue to work in the meantime. So the ledger has to agree only if the disks held
-        the same for as long as it was read. Counting after each commit is slow, so that starts
-        only after a difference.
+        the same for as long as it was read.
 
         Args:
             away: a device whose copies are not counted, as if an operator wanted to remove it.
         """
-        is_suspect, states = False, list[object]()
-
-        def count_again(_: Commit) -> None:
-            if is_suspect:
-                states.append(self._count(away))
-
-        with ExitStack() as stack:
-            self._cluster.faults.commit_checks.append(count_again)
-            stack.callback(self._cluster.faults.commit_checks.remove, count_again)
-            for _ in range(LEDGER_ATTEMPTS_MAX):
-                states[:] = [before := self._count(away)]
+        for _ in range(LEDGER_ATTEMPTS_MAX):
+            before = self._count(away)
+            with self._recording(away) as states:
                 counts = await self._anyone(lambda _: self._read_ledger(away))
-                has_changed = any(state != before for state in (*states, self._count(away)))
-                if has_changed or counts.silent.difference(self._cluster.lost):
-                    continue
-                if _numbers(counts) == before:
-                    return True
-                expect(not is_suspect, f"the ledger says {_numbers(counts)}, disks {before}")
-                is_suspect = True
+            if counts.silent.difference(self._cluster.lost) or before != self._count(away):
+                continue
+            if _numbers(counts) == before:
+                return True
+            # Counting is slow, so the states in between are counted only to explain a difference.
+            passed = (_numbers(self._fsck(one, reads_payloads=False).counts) for one in states)
+            expect(
+                any(count != before for count in passed),
+                f"the ledger says {_numbers(counts)}, disks {before}",
+            )
         return False
+
+    @contextmanager
+    def _recording(self, away: int | None) -> Iterator[list[list[OpenDevice]]]:
+        """Yield a list that gets the state of the devices after each commit."""
+        states: list[list[OpenDevice]] = []
+
+        def record(_: Commit) -> None:
+            states.append(self._devices(away))
+
+        self._cluster.faults.commit_checks.append(record)
+        try:
+            yield states
+        finally:
+            self._cluster.faults.commit_checks.remove(record)
 
     async def _read_ledger(self, away: int | None) -> CopyCounts:
         node = self._cluster.workers[0].node
@@ -388,17 +396,19 @@ class Quiet:
         known = self._counted.get(away)
         if known is not None and known[0] == commits:
             return known[1]
-        found = _numbers(self._look_at_disks(away, reads_payloads=False).counts)
+        found = _numbers(self._fsck(self._devices(away), reads_payloads=False).counts)
         self._counted[away] = commits, found
         return found
 
-    def _look_at_disks(self, away: int | None, *, reads_payloads: bool) -> Findings:
-        devices = [
-            OpenDevice(number, index, machine.folder(number).payloads)
+    def _devices(self, away: int | None) -> list[OpenDevice]:
+        return [
+            OpenDevice(number, index.frozen(), machine.folder(number).payloads)
             for machine in self._cluster.machines
             for number, index in machine.indexes.items()
             if number != away and number not in self._cluster.drained
         ]
+
+    def _fsck(self, devices: list[OpenDevice], *, reads_payloads: bool) -> Findings:
         hasher = self._cluster.hasher
         return Fsck(self._cluster.placement, hasher, devices, reads_payloads=reads_payloads).run()
 

@@ -17,6 +17,7 @@ from click.testing import CliRunner
 from trio.testing import MockClock
 
 from atoll.branch import Branch, branches
+from storage.device.memory_index import MemoryIndex
 from storage.model.row import Counters, Row
 from storage.model.timestamp import Timestamp
 from storage.placement.rings import write_rings
@@ -29,7 +30,14 @@ from storage.simulation.buckets.successors import RecreatedAccounts, RecreatedBu
 from storage.simulation.checker import Checker, ViolationError, payload_bytes
 from storage.simulation.cluster import HOUR_S, SHAPES, Cluster
 from storage.simulation.doors.exchange import ACCOUNT
-from storage.simulation.faults import CLOCK_OFF, DATA, PACK_KINDS, STANDBY_RESTORED, FaultInjector
+from storage.simulation.faults import (
+    CLOCK_OFF,
+    DATA,
+    PACK_KINDS,
+    STANDBY_RESTORED,
+    Commit,
+    FaultInjector,
+)
 from storage.simulation.operators import Operators
 from storage.simulation.patches import Patch, PlantedError
 from storage.simulation.planted import BUGS, planted
@@ -226,18 +234,23 @@ def test_a_ledger_that_can_never_be_compared_fails_the_run(monkeypatch) -> None:
 
 
 @pytest.mark.slow
-def test_the_ledger_may_report_a_state_that_passed_while_it_was_read(monkeypatch) -> None:
-    async def read_during_a_short_state(quiet, away):
-        counts = await read(quiet, away)
+@pytest.mark.parametrize("was_true", [False, True])
+def test_the_ledger_may_report_only_a_state_that_the_disks_had(monkeypatch, was_true) -> None:
+    async def report_an_empty_disk_once(quiet, away):
         monkeypatch.setattr(Quiet, "_read_ledger", read)
-        counts.rings.clear()  # the disks differ from this both before and after the call
+        counts, index = await read(quiet, away), quiet._cluster.machines[0].indexes[0]
+        if was_true:
+            with monkeypatch.context() as patch:
+                patch.setattr(index, "tables", MemoryIndex().tables)
+                quiet._cluster.faults.check_commit(Commit(0, [], *[index.snapshot()] * 2))
+        counts.rings.clear()
         return counts
 
     read = Quiet._read_ledger
     monkeypatch.setattr(run, "ACTIVITIES", ())
-    monkeypatch.setattr(Quiet, "_read_ledger", read_during_a_short_state)
+    monkeypatch.setattr(Quiet, "_read_ledger", report_an_empty_disk_once)
     with ALONE.applied(), suffering().applied():
-        assert not simulate(0, 10).violation
+        assert simulate(0, 10).violation[:15] == ("" if was_true else "the ledger says")
 
 
 def refuse_broken_patch(violation: str) -> None:
