@@ -268,8 +268,8 @@ class ContainerMover:
     async def _clear(self, container: ContainerRecord) -> None:
         """Remove what is left of a container in its old policy.
 
-        Repeats until no device has any of it. Otherwise a device that returns could copy old
-        records back to the others.
+        Repeats until no device has any of its records. Otherwise a device that returns could copy
+        old records back to the others.
 
         Raises:
             ReplicaFailedError: a device does not answer.
@@ -310,6 +310,10 @@ class ContainerMover:
             for record in await replica.read(reads.RECORDS, prefix):
                 candidates.append(DeviceRecord(replica, policy, name_hash, record))
                 payloads[record.payload_id] = record
+        # The records go first, because one without its fragments would be reported as lost.
+        # If this is interrupted, the fragments are collected as orphans.
+        await self._store.migration.collect_copies(container, candidates)
+        candidates = []
         for payload_id, record in payloads.items():
             if (fragments := map_of(record)) is not None:
                 own = self._placement.fragments(policy, name_hash)

@@ -7,9 +7,10 @@ import trio
 
 from storage.duties.duty import free_duty
 from storage.fleet.move_orders import Order, end_order, find_order, tell_state
+from storage.ledger.ledger import Ledger
 from storage.model.container import Move, Stage
 from storage.model.errors import UnavailableError
-from storage.model.mutation import WithdrawObject
+from storage.model.mutation import TrashObject, WithdrawObject
 from storage.placement.voters import Placement, Way
 from storage.replica import reads
 from storage.replicator.handoff_return import HandoffReturn
@@ -174,3 +175,20 @@ async def test_a_step_that_fails_is_fenced_only_once(autojump_clock):
             await mover.run_once()
         assert (await env.container()).move.stage is Stage.DONE
         assert fenced == [Stage.SOON, Stage.NOW, Stage.DONE]
+
+
+async def test_an_old_copy_that_is_removed_late_does_not_look_lost(autojump_clock, monkeypatch):
+    async def take_late(group, *arguments):
+        if any(isinstance(one, TrashObject) for one in group):
+            await trio.sleep(1)
+            lost.append((await Ledger(memory.placement, memory.voters.replicas).read()).lost)
+        return await take(group, *arguments)
+
+    async with moving(policy="coded") as env:
+        memory, lost = env.memory, []
+        await env.put("o", DATA)
+        voter = env.store.records.writes.name(await env.container(), "o").voters[0]
+        take = memory.devices[voter].replica.take
+        monkeypatch.setattr(memory.devices[voter].replica, "take", take_late)
+        await env.move("two")
+        assert (lost, env.left_in("coded")) == ([0], [])
