@@ -115,7 +115,7 @@ class Upkeep:
                 is_short = register and self._is_short(register)
                 (self.short.add if is_short else self.short.discard)(ref.key)
                 if register:
-                    unused = [one for one, told in some.items() if _is_unused(one, told, register)]
+                    unused = [one for one, name in some.items() if _is_unused(one, name, register)]
                     await self._volumes.copies.discard(unused)
                 elif await self._volumes.cleaner.is_deleted(next(iter(some.values())).family, ref):
                     await self._volumes.copies.discard(list(some))
