@@ -83,6 +83,10 @@ async def listing(store, container):
     assert len(await store.list_objects(container, Query())) == 1
 
 
+async def account_summary(store, _):
+    assert (await store.accounts.summary("a"))[1].objects == 1
+
+
 async def durations(count, read, *arguments):
     found = []
     for _ in range(count):
@@ -208,14 +212,13 @@ async def test_replicas_that_differ_are_reconciled_without_the_slow_one(autojump
 
 
 @pytest.mark.parametrize("policy", ["3", "ec:2+2"])
-async def test_reads_succeed_when_all_devices_become_slow(autojump_clock, policy):
+@pytest.mark.parametrize("read", [get, listing, account_summary])
+async def test_reads_succeed_when_all_devices_become_slow(autojump_clock, policy, read):
     async with cluster(policy, network := Network()) as (memory, container):
         await durations(4, get, memory.store, container)
         network.usual_s = lambda: 2.0
-        with trio.fail_after(60):
-            await get(memory.store, container)
-            await listing(memory.store, container)
-            assert (await memory.store.accounts.summary("a"))[1].objects == 1
+        with trio.fail_after(40):  # the longest needs 13 to 15 round trips, depending on the hedges
+            await read(memory.store, container)
 
 
 async def test_fragments_that_are_late_together_count_as_one_hedge(autojump_clock):
