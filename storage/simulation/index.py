@@ -49,6 +49,8 @@ class CachedIndex(MemoryIndex):
     Attributes:
         slots: the token and the tables that were last written to each slot.
         users: the processes that have it open; replaces the lock on its file.
+        before_replay: the state before a recovery that has not finished. Meanwhile `tables` passes
+            through earlier states, but the journal holds the rest.
     """
 
     def __init__(self) -> None:
@@ -56,6 +58,11 @@ class CachedIndex(MemoryIndex):
         self.slots = {_SLOTS[0]: (0, dict(self.tables))}
         self.tokens = 0
         self.users: list[Process] = []
+        self.before_replay: dict[str, Table] | None = None
+
+    def durable(self) -> MemorySnapshot:
+        """Return all that the index and its journal hold together."""
+        return MemorySnapshot(self.before_replay or self.tables)
 
     def frozen(self) -> MemoryIndex:
         """Return the present state, for reading. This is cheap, as commits replace their tables."""
@@ -69,6 +76,7 @@ class CachedIndex(MemoryIndex):
         other.tables, other.transactions = _copied(self.tables), self.transactions
         other.slots = {slot: (token, _copied(one)) for slot, (token, one) in self.slots.items()}
         other.tokens = self.tokens
+        other.before_replay = self.before_replay and _copied(self.before_replay)
         return other
 
 
@@ -107,8 +115,10 @@ def open_index(
     is_alone = not cached.users
     try:
         if (is_alone or writable) and JOURNAL_FILE in world.disk.entries(folder):
+            cached.before_replay = cached.before_replay or dict(cached.tables)
             with closing(world.disk.open(folder / JOURNAL_FILE)) as journal:
                 clean_journal(world, folder, journal, open_environment if is_alone else None)
+        cached.before_replay = None
         if writable:
             return _Writer(cached, process, world, folder, open_environment())
         if is_alone:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from functools import reduce
 
-from storage.device.memory_index import MemorySnapshot
 from storage.model.container import ContainerRecord, newer_container, read_container
 from storage.model.index import Snapshot
 from storage.model.object import ObjectRecord, object_prefix
@@ -33,7 +32,7 @@ class Stored:
     def snapshots(self) -> dict[int, Snapshot]:
         """The index of each device."""
         snapshots: dict[int, Snapshot] = {
-            number: MemorySnapshot(index.tables)
+            number: index.durable()
             for machine in self._cluster.machines
             for number, index in machine.indexes.items()
         }

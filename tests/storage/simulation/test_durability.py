@@ -20,6 +20,7 @@ from storage.simulation.cluster import CODED, COLD_CLASS, REPLICATED, Cluster, S
 from storage.simulation.durability import Durability
 from storage.simulation.faults import FaultInjector
 from storage.simulation.seeded import current_scheduler, run_seeded
+from storage.simulation.stored import Stored
 from tests.distinct import distinct_bytes
 
 
@@ -91,3 +92,30 @@ def test_a_loss_is_reported(monkeypatch, destroy, loss):
     with pytest.raises(ExceptionGroup) as raised:
         run_seeded(0, main)
     assert raised.group_contains(ViolationError, match=f"'a/c/o' lacks {loss}")
+
+
+def test_a_device_keeps_its_writes_while_it_replays_its_journal(monkeypatch):
+    """Its index passes through earlier states, while the other devices commit and are checked."""
+    monkeypatch.setattr(machine, "DUTIES", ())
+    rng = random.Random(0)
+    faults = FaultInjector(rng, 3, lambda *_: None)
+    cluster = Cluster(Shape(1, 3, 3, 1), rng, faults)
+    holders = []
+
+    def count_holders(commit):
+        if commit.is_replay:
+            versions = Stored(cluster).versions(cluster.hasher("a", "c", "o"), [REPLICATED])
+            holders.append(sum(map(len, versions.values())))
+
+    async def main():
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(cluster.run)
+            await trio.sleep(2)
+            await put(cluster.workers[0].node.store, REPLICATED)
+            faults.commit_checks.append(count_holders)
+            cluster.machines[0].cut_power()
+            await trio.sleep(10)
+            nursery.cancel_scope.cancel()
+
+    run_seeded(0, main)
+    assert set(holders) == {3}
