@@ -86,8 +86,13 @@ class HybridClock:
         return self._last >> _COUNTER_BITS
 
     def fall_back(self, wall_ms: int) -> None:
-        """Set the clock back. All replicas have refused the timestamps drawn since that time."""
+        """Set the clock back. The other nodes have refused the timestamps drawn since that time.
+
+        The process continues as its next incarnation. Timestamps name payloads, so a repeated one
+        would replace the payload of another write.
+        """
         self._last = wall_ms << _COUNTER_BITS
+        self._process = self._process[:-1] + ((self._process[-1] + 1) & 0xFF).to_bytes(1)
 
     def now(self) -> Timestamp:
         """Draw a timestamp greater than all that were drawn or observed before.

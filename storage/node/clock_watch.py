@@ -86,7 +86,8 @@ class ClockWatch:
         self._hybrid.drift_ms = drift_ms
         if drift_ms or not heard or len(heard) + 1 < majority(nodes):
             return
-        latest_ahead_s = max(0.0, *(one.latest_ahead_s for one in heard))
-        latest_ms = wall_ms(self._clock) + int(latest_ahead_s * 1000)
+        # The wall clock may have been set back since the others reported.
+        theirs_s = self._clock.monotonic_s() + max(one.latest_offset_s for one in heard)
+        latest_ms = max(wall_ms(self._clock), int(theirs_s * 1000))
         if self._hybrid.latest_ms > latest_ms + self._drift_ms_max:
             self._hybrid.fall_back(latest_ms)

@@ -85,7 +85,7 @@ class Known:
         our_address: this node's address in those rings; empty if they have none, None if unknown.
         clock_ahead_s: how far its clock is ahead of ours.
         clock_offset_s: its time minus our monotonic time, which no jump of our clock changes.
-        latest_ahead_s: how far the latest timestamp that it knows is ahead of our clock.
+        latest_offset_s: the latest timestamp that it knows, minus our monotonic time.
         heard_at: when it last reported, by trio's clock.
         is_met: whether it has ever answered.
         link: the round trips of the requests for its state.
@@ -98,7 +98,7 @@ class Known:
     our_address: str | None = None
     clock_ahead_s: float = 0.0
     clock_offset_s: float = 0.0
-    latest_ahead_s: float = 0.0
+    latest_offset_s: float = 0.0
     heard_at: float = -math.inf
     is_met: bool = False
     link: Meter = field(default_factory=Meter)
@@ -347,7 +347,7 @@ class Peers:
             former_ahead_s = known.clock_ahead_s
             known.clock_ahead_s = (wall_ns - between_ns) / 1e9
             known.clock_offset_s = wall_ns / 1e9 - clock.monotonic_s()
-            known.latest_ahead_s = latest_ms / 1e3 - between_ns / 1e9
+            known.latest_offset_s = latest_ms / 1e3 - clock.monotonic_s()
             known.heard_at = trio.current_time()
             if abs(known.clock_ahead_s - former_ahead_s) > CLOCK_CHANGE_S_MIN:
                 self.on_clock_change()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import math
+import random
 from types import SimpleNamespace
 from typing import Any, cast
 
@@ -15,7 +16,9 @@ from storage.model.timestamp import ClockDriftError, HybridClock, milliseconds
 from storage.node.clock_watch import ClockWatch, find_drift
 from storage.node.peers import Known
 from storage.processes.front import METRICS_PATH, Front
+from storage.proxy.engine import Attributes
 from storage.rpc.peer import Peer
+from tests.storage.memory_store import BytesBody, memory_store
 
 HOUR_MS = 3_600_000
 LIMIT_MS = 10_000
@@ -36,20 +39,20 @@ class Watched:
         self.clock, self.theirs = SimulatedClock(), SimulatedClock()
         self.hybrid, self.other = HybridClock(self.clock, 1), HybridClock(self.theirs, 2)
         self.known = {"b": Known(cast(Peer, None)), "c": Known(cast(Peer, None))}
-        self._watch = ClockWatch(self.clock, self.hybrid, self.known, LIMIT_MS)
+        self.watch = ClockWatch(self.clock, self.hybrid, self.known, LIMIT_MS)
 
     def look(self) -> None:
         now_ns = self.clock.wall_ns()
         for one in self.known.values():
             one.clock_ahead_s = (self.theirs.wall_ns() - now_ns) / 1e9
-            one.latest_ahead_s = self.other.latest_ms / 1e3 - now_ns / 1e9
+            one.latest_offset_s = self.other.latest_ms / 1e3 - self.clock.monotonic_s()
             one.heard_at = trio.current_time()
-        self._watch.compare()
+        self.watch.compare()
 
     def look_alone(self) -> None:
         for one in self.known.values():
             one.heard_at = -math.inf
-        self._watch.compare()
+        self.watch.compare()
 
 
 async def test_a_clock_that_is_off_writes_nothing_until_it_is_right() -> None:
@@ -78,6 +81,36 @@ async def test_all_clocks_may_be_set_back_together() -> None:
     node.clock.offset_ns = node.theirs.offset_ns = 0
     node.look()
     assert node.hybrid.now() > last
+
+
+async def test_timestamps_do_not_follow_a_clock_that_was_set_back_since_the_last_probe():
+    node = Watched()
+    last, _ = node.hybrid.now(), node.other.now()
+    node.look()
+    node.clock.offset_ns = -HOUR_MS * 10**6
+    node.watch.compare()
+    assert node.hybrid.now() > last
+
+
+@pytest.mark.parametrize("size_bytes", [100, 5000, 1_100_000])
+async def test_a_write_after_timestamps_went_back_spares_the_payloads_of_that_time(
+    autojump_clock, size_bytes
+):
+    objects = {name: random.Random(name).randbytes(size_bytes) for name in ("first", "second")}
+    async with memory_store(devices=3, replicas=3) as memory:
+        store, clock = memory.store, memory.world.clock
+        await store.create_container("a", "c", {})
+        container = await store.container("a", "c")
+        await trio.sleep(1)
+        began_ns = clock.wall_ns()
+        for name, data in objects.items():
+            clock.offset_ns += began_ns - clock.wall_ns()
+            memory.clock.fall_back(began_ns // 10**6 - 1)
+            await store.put_object(container, name, Attributes("", {}, {}), BytesBody(data))
+            await trio.sleep(1)
+        for name, data in objects.items():
+            async with (await store.get_object(container, name))[1] as payload:
+                assert b"".join([bytes(one) async for one in payload.read(0, size_bytes)]) == data
 
 
 async def test_clients_are_sent_away_meanwhile() -> None:
