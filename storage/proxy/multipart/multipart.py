@@ -527,7 +527,8 @@ class Multipart:
         completion = Completion(
             record.write_id, record.is_null, record.etag, record.size_bytes, checksum
         )
-        now_s = int(wall_s(self._world.clock))
+        # This node may not have noticed yet that its clock is behind.
+        now_s = int(max(wall_s(self._world.clock), self._engine.time.confirmed_s()))
         done = claimed._replace(
             state=UploadState.COMPLETED,
             attributes=Attributes("", {}, {}),

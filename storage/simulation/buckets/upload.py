@@ -9,7 +9,6 @@ from storage.simulation.buckets.client import BucketClient
 from storage.simulation.buckets.history import History
 from storage.simulation.buckets.model import OBJECT, PART, Content, Need, md5
 from storage.simulation.buckets.session import DONE, GaveUpError, Request, Result
-from storage.simulation.faults import CLOCK_OFF
 
 NO_UPLOAD, INVALID_PART = "NoSuchUpload", "InvalidPart"
 
@@ -29,7 +28,7 @@ class Upload:
         self._key = key
         self._id = self.version = ""
         self._created = client.now()
-        self._completing_since = self._completions = 0
+        self._completing_since = 0
         self._parts: dict[int, tuple[bytes, History[int]]] = {}
         self._may_be_aborted = may_vanish
         self._repeated_parts: set[int] = set()
@@ -76,7 +75,6 @@ class Upload:
             for number, part in etags.items()
         ]
         body = document("CompleteMultipartUpload", elements)
-        self._completions += 1
         self._completing_since = self._completing_since or client.now()
         result = await client.send(
             Request("CompleteMultipartUpload", "POST", self._key, self._query(), body=body),
@@ -88,9 +86,7 @@ class Upload:
         if result.code == INVALID_PART:
             self._check(result, self._may_be_aborted or self._may_have_other_parts)
         # A repeated completion fails if the object or the note of its completion has expired.
-        # A rival's note expires at once if its node's clock has just been set back.
-        may_be_late = self._completions > 1 and client.run.cluster.faults.counts[CLOCK_OFF] > 0
-        self._check(result, self._may_be_aborted or result.was_repeated or may_be_late)
+        self._check(result, self._may_be_aborted or result.was_repeated)
         self._record_end("completed")
         self.version = result.answer.headers.get("x-amz-version-id", "")
         if self.version:

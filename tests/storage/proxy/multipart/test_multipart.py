@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 import trio
 
+from atoll.world import wall_s
 from native.crc import crc32, crc32c, crc64nvme
 from storage.model.errors import BodyIncompleteError, EtagMismatchError, PreconditionFailedError
 from storage.model.listing import Query
@@ -147,6 +148,17 @@ async def test_a_completion_that_is_repeated_gets_the_same_answer(env: Env) -> N
     await env.store.delete_object(env.bucket, "k")
     with pytest.raises(NoSuchUploadError):
         await env.complete(upload, done)
+
+
+async def test_a_completion_is_remembered_although_its_nodes_clock_is_behind(env, monkeypatch):
+    upload, done = await fill(env)
+    clock = env.memory.world.clock
+    offset_s = wall_s(clock) - clock.monotonic_s()
+    monkeypatch.setattr(env.store.time, "_peers", lambda: [offset_s, offset_s])
+    clock.offset_ns -= 3601 * 10**9
+    first = await env.complete(upload, done)
+    clock.offset_ns += 3601 * 10**9
+    assert await env.complete(upload, done) == first
 
 
 async def test_a_completed_upload_is_forgotten_in_time(env: Env) -> None:
