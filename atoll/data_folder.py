@@ -37,6 +37,11 @@ class DataFolder:
         return self.run / "roles"
 
     @property
+    def slots(self) -> Path:
+        """A file of which each process that has the store open locks one byte."""
+        return self.run / "slots"
+
+    @property
     def socket(self) -> Path:
         """The socket on which the supervisor answers `atoll status`."""
         return self.run / "supervisor.sock"

@@ -86,7 +86,7 @@ class HybridClock:
         return self._last >> _COUNTER_BITS
 
     def fall_back(self, wall_ms: int) -> None:
-        """Set the clock back. The other nodes have refused the timestamps drawn since that time.
+        """Set the clock back, because no other node's clock has followed it beyond that time.
 
         The process continues as its next incarnation. Timestamps name payloads, so a repeated one
         would replace the payload of another write.
@@ -111,8 +111,8 @@ class HybridClock:
     def ahead_ms(self) -> int:
         """How far timestamps are ahead of physical time; 0 if that is within the usual drift.
 
-        Timestamps never go back. If the physical clock was ahead and is corrected, they stay where
-        they are until physical time catches up.
+        If the physical clock was ahead and is corrected, timestamps stay where they are until it
+        catches up, or until `fall_back`.
         """
         ahead_ms = self.latest_ms - self._clock.wall_ns() // 1_000_000
         return ahead_ms if ahead_ms > self._drift_ms_max else 0

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager, suppress
+from contextlib import ExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass
 from functools import cache, partial
 from pathlib import Path
@@ -57,6 +57,7 @@ from storage.node.local_devices import LocalDevice, LocalDevices
 from storage.node.peers import LOOK_INTERVAL_S, REPORT, RINGS, SIZES, STANDING, VOLUME_PORT, Peers
 from storage.node.report import Ask, ask_nodes, ask_supervisor
 from storage.node.routes import read_routes
+from storage.node.slots import claim_slot
 from storage.placement.epochs import Epochs
 from storage.placement.node_file import NodeIdentity, read_node
 from storage.placement.rings import read_rings
@@ -80,7 +81,6 @@ from storage.rpc.settings import RpcSettings
 from storage.rpc.tls import native_tls
 from storage.settings import StorageSettings
 
-KEEPER_SLOT = 4095
 INDEX_LOOK_INTERVAL_S = 10.0
 SCARCE_INLINE_BYTES = 16 * 1024
 USERS_SIZE_BYTES_MAX = 4 * 1024 * 1024
@@ -199,20 +199,23 @@ async def open_node(
     world: World,
     data: Path,
     config: Config,
-    slot: int,
+    slot: int | None = None,
     open_index: OpenIndex = LmdbIndex,
     rpc: RpcSettings | None = None,
     intervals: Intervals = Intervals(),
+    *,
+    is_keeper: bool = False,
 ) -> AsyncIterator[Node]:
     """Open this node for one process, with connections to its disk processes.
 
     Args:
         data: the data folder.
         config: settings.
-        slot: distinguishes the processes of a node in timestamps.
+        slot: distinguishes the processes of a node in timestamps; by default a free one is claimed.
         open_index: opens a device's index.
         rpc: settings for connections to other nodes; None for the defaults.
         intervals: how often to check for changes.
+        is_keeper: whether this process stores the history of the clocks.
 
     Raises:
         RefusedError: the files of the node contradict each other, or no device can be used. Also,
@@ -232,7 +235,10 @@ async def open_node(
     local = LocalDevices(
         world, folder, cluster, identity, replicas, open_index, past, reserve_bytes
     )
-    try:
+    with ExitStack() as stack:
+        stack.callback(local.close)
+        if slot is None:
+            slot = stack.enter_context(claim_slot(DataFolder(data).slots, world.random))
         await local.open_all(rings, config[SupervisorSettings].hang_s_max)
         tls = native_tls(with_node_certificate(config, data, world)[NodesSettings], world.clock)
         rpc, required = rpc or RpcSettings(), partial(_required, record, local)
@@ -243,18 +249,15 @@ async def open_node(
         step_s = intervals.step_s
         follower = RingFollower(world, folder.rings, rings, placement, epochs, followers, step_s)
         settings = config[StorageSettings]
-        clock = _open_clock(
-            world, process_id(identity.number, slot, world.random.randrange(256)), local, settings
-        )
+        process = process_id(identity.number, slot, world.random.randrange(256))
+        clock = _open_clock(world, process, local, settings)
         time = ClusterTime(world.clock, peers.clock_offsets, read_history(world, folder.clocks))
         watch = ClockWatch(world.clock, clock, peers.known, settings.clock_drift_ms_max)
         voters = Voters(replicas, settings.write_deadline_s, peers.links)
         voters.latencies.uploads.lossy = peers.lossy
         hasher = PathHasher(bytes.fromhex(cluster.hash_salt))
         store = Store(world, clock, hasher, placement, voters, _engine_settings(config), time)
-        load(MASTER_KEYS)(store, data)
-        store.lease_terms.notice = LeaseNotice(world, folder.leases)
-        store.encryption.is_default = settings.object_encryption
+        _configure(store, data, settings)
         ask = ask_supervisor(world, DataFolder(data))
         store.features = features = ClusterFeatures(record, store, identity, follower, peers, ask)
         node = Node(
@@ -274,12 +277,16 @@ async def open_node(
             features,
         )
         async with trio.open_nursery() as nursery:
-            _start_tasks(nursery, node, slot, watch, intervals)
+            _start_tasks(nursery, node, is_keeper, watch, intervals)
             yield node
             await close_imports(store)
             nursery.cancel_scope.cancel()
-    finally:
-        local.close()
+
+
+def _configure(store: Store, data: Path, settings: StorageSettings) -> None:
+    load(MASTER_KEYS)(store, data)
+    store.lease_terms.notice = LeaseNotice(store.world, StorageFolder(data).leases)
+    store.encryption.is_default = settings.object_encryption
 
 
 async def close_imports(store: Store) -> None:
@@ -289,10 +296,10 @@ async def close_imports(store: Store) -> None:
 
 
 def _start_tasks(
-    nursery: trio.Nursery, node: Node, slot: int, watch: ClockWatch, intervals: Intervals
+    nursery: trio.Nursery, node: Node, is_keeper: bool, watch: ClockWatch, intervals: Intervals
 ) -> None:
     world, time = node.store.world, node.store.time
-    if slot == KEEPER_SLOT:
+    if is_keeper:
         nursery.start_soon(keep_history, world, node.folder.clocks, time, intervals.nodes_s)
     node.peers.on_clock_change = watch.compare
     nursery.start_soon(node.local.run, intervals.devices_s, intervals.awaited_s)

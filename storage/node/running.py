@@ -26,10 +26,6 @@ from storage.model.index import IndexFailedError
 from storage.node.node import Node, open_node
 from storage.node.site_record import SiteGuard
 
-COMMAND_SLOT = 4094
-"""Tells a command's timestamps from those of the workers and the keeper."""
-CONTROL_SLOT = 4093
-"""The same for services beside the store."""
 T = TypeVar("T")
 
 
@@ -104,7 +100,7 @@ def run_on_cloud(
 
     async def main() -> tuple[list[T], OperatorError | StoreError | None]:
         """Return the result or the error; raised through the nursery, it would become a group."""
-        async with together(), open_node(world, folder.root, config, COMMAND_SLOT) as node:
+        async with together(), open_node(world, folder.root, config) as node:
             node.store.guard = SiteGuard(node.store).check
             await node.peers.meet_all()
             await _follow_encryption(node)

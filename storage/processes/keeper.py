@@ -48,7 +48,7 @@ from storage.ledger.polling import poll_ledger
 from storage.metrics import DEVICE_SHARDS, IMPORTS, KEEPER_ACTIONS
 from storage.model.event import EXPIRATION, occasion
 from storage.model.features import NAMES
-from storage.node.node import KEEPER_SLOT, Node, open_node
+from storage.node.node import Node, open_node
 from storage.node.report import ask_supervisor
 from storage.processes.feature_duty import follow_record
 from storage.processes.keeper_lifecycle import LifecycleJobs
@@ -128,7 +128,7 @@ async def _work(context: RoleContext, changed: trio.Event, priority: KeeperPrior
     world = context.world
     if context.config[DeviceSettings].direct_writes:  # the kernel's write-back is not niced
         world = replace(world, disk=DirectDisk())
-    opening = open_node(world, context.data, context.config, KEEPER_SLOT)
+    opening = open_node(world, context.data, context.config, is_keeper=True)
     async with opening as node, together() as nursery:
         nursery.start_soon(priority.follow, node.follower, node.epochs)
         options = KeeperOptions(raise_priority=priority.raised, load_per_core=load_per_core)

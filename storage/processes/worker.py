@@ -108,7 +108,7 @@ async def main(context: RoleContext) -> None:
         extend_heap()
     direct = DirectDisk(has_memory=SpareMemory(world.clock).is_ample)
     disk = direct if config[DeviceSettings].direct_writes else world.disk
-    async with open_node(replace(world, disk=disk), context.data, config, context.index) as node:
+    async with open_node(replace(world, disk=disk), context.data, config) as node:
         trail = AuditTrail(node.store, node.epochs, world)
         site, usage = _site(context, node), None
         services = (ADMIN, METERING, DASHBOARD) if has_home(config) else local_services(config)

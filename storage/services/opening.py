@@ -133,9 +133,7 @@ class Accounts:
 class SharedEngine:
     """The engine of a process, which is opened when somebody first needs it."""
 
-    def __init__(self, world: World, data: Path, config: Config, slot: int | None = None) -> None:
-        """Take the cloud's world, data folder and settings; for the slot see `open_store`."""
-        self._slot = slot
+    def __init__(self, world: World, data: Path, config: Config) -> None:
         self._world = world
         self._data = data
         self._config = config
@@ -181,11 +179,10 @@ class SharedEngine:
             IndexFailedError: a new device's index is not made yet.
         """
         from storage.node.node import close_imports, open_node
-        from storage.node.running import CONTROL_SLOT, Running, find_node
+        from storage.node.running import Running, find_node
 
         folder = await self._world.threads.run(find_node, self._data)
-        slot = CONTROL_SLOT if self._slot is None else self._slot
-        async with open_node(self._world, folder.root, self._config, slot) as node:
+        async with open_node(self._world, folder.root, self._config) as node:
             await node.peers.meet_all()
             attempt.running = Running(self._world, folder.root, self._config, node)
             attempt.is_over.set()
@@ -197,14 +194,9 @@ class SharedEngine:
 
 
 @asynccontextmanager
-async def open_store(
-    world: World, data: Path, config: Config, slot: int | None = None
-) -> AsyncIterator[Accounts]:
-    """Have the store ready to be used; nothing is opened before somebody asks.
-
-    The slot tells this process's timestamps from those of others; by default it is control's.
-    """
-    engine = SharedEngine(world, data, config, slot)
+async def open_store(world: World, data: Path, config: Config) -> AsyncIterator[Accounts]:
+    """Have the store ready to be used; nothing is opened before somebody asks."""
+    engine = SharedEngine(world, data, config)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(engine.run)
         yield Accounts(engine.get, engine.running, nodes=NodeCount(world, data))

@@ -30,7 +30,7 @@ from atoll.world.simulated import MemoryDisk, SimulatedClock
 from storage.device.folder import DeviceFolder
 from storage.device.recovery import DATA_FILE, RESTART_NEEDED
 from storage.model.index import Index, IndexFailedError, IndexFullError, OpenIndex
-from storage.node.node import KEEPER_SLOT, Intervals, Node, open_node
+from storage.node.node import Intervals, Node, open_node
 from storage.node.running import Running
 from storage.placement.node_file import rpc_address
 from storage.placement.rings import Rings, read_rings
@@ -50,6 +50,7 @@ from storage.writer import process as disk_process
 
 ENGINE, SWIFT, S3 = range(3)
 """The interfaces that a client can use."""
+KEEPER_SLOT = 4095
 RESTART_DELAY_S_MAX = 2.0
 DARK_S_MAX = 5.0
 DUTIES: Collection[str] | None = None
@@ -251,8 +252,8 @@ class Machine:
 
     def open_node(self, process: Process, slot: int) -> AbstractAsyncContextManager[Node]:
         """Open the node for one of its processes."""
-        opener = self._opener(process)
-        return open_node(process.world, DATA.root, self.config, slot, opener, RPC, INTERVALS)
+        arguments = process.world, DATA.root, self.config, slot, self._opener(process)
+        return open_node(*arguments, RPC, INTERVALS, is_keeper=slot == KEEPER_SLOT)
 
     async def run(self) -> None:
         """Run all processes, and restart those that die, until cancelled."""

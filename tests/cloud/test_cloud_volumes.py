@@ -329,7 +329,7 @@ def test_a_volume_begins_with_an_object_of_parts(running: RunningCloud) -> None:
 
     async def work(client: VolumeClient) -> None:
         data = running.storage.root
-        async with open_store(real_world(), data, read_config(data), 4000) as store:
+        async with open_store(real_world(), data, read_config(data)) as store:
             account = store.service("image")
             upload_id = await (image := account.multipart("data", "raw")).begin()
             for number in (1, 2):

@@ -18,7 +18,7 @@ from atoll.supervisor.node_list import read_nodes
 from atoll.world import real_world
 from storage.model.errors import StoreError
 from storage.node.node import open_node
-from storage.node.running import COMMAND_SLOT, read_config
+from storage.node.running import read_config
 from storage.placement.rings import Rings, read_rings
 from storage.placement.rings_file import read_epoch
 from storage.processes.local_cluster import prepare
@@ -187,7 +187,7 @@ class Cluster(ExitStack):
         root = self.running()[0].folder.root
 
         async def main():
-            async with open_node(self._world, root, read_config(root), COMMAND_SLOT) as node:
+            async with open_node(self._world, root, read_config(root)) as node:
                 await node.peers.meet_all()
                 while True:
                     with suppress(StoreError):

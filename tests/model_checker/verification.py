@@ -10,7 +10,7 @@ from atoll.metrics import read as read_metric
 from atoll.object_store import Reader, read_whole
 from atoll.world import real_world
 from storage.metrics import NATIVE_READS
-from storage.node.running import COMMAND_SLOT, read_config
+from storage.node.running import read_config
 from storage.services.opening import open_store
 from tests.model_checker import reads
 from tests.model_checker.buckets import REPORTS, Bucket
@@ -117,7 +117,7 @@ def check_services(bucket: Bucket, cluster: Cluster) -> None:
 
     async def read() -> None:
         with trio.fail_after(DEADLINE_S):
-            async with open_store(real_world(), root, read_config(root), COMMAND_SLOT) as store:
+            async with open_store(real_world(), root, read_config(root)) as store:
                 for key, version in bucket.model.visible().items():
                     if version.has_customer_key:
                         continue

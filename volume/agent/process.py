@@ -21,9 +21,6 @@ from volume.driver.store import StoreDriver
 from volume.preflight import check_programs
 from volume.settings import VolumeSettings
 
-SLOT = 4091
-"""Distinguishes this process's timestamps in the object store from those of other processes."""
-
 
 async def main(context: RoleContext) -> None:
     """Run an agent for each of this host's drivers. Exports stay open when it exits.
@@ -46,7 +43,7 @@ async def main(context: RoleContext) -> None:
     )
     async with (
         open_agent_bus("volume", config, data, world) as bus,
-        open_store(world, data, config, SLOT) as store,
+        open_store(world, data, config) as store,
         trio.open_nursery() as nursery,
     ):
         agents = {

@@ -50,8 +50,6 @@ from storage.volume.segments.layout import Layout
 from storage.volume.top import Json
 from storage.volume.volumes import Volumes
 
-VOLUME_SLOT: Final = 4092
-"""Tells this process's timestamps from those of the node's others."""
 CLOSE_S_MAX: Final = 3.0
 
 log = get_logger()
@@ -67,7 +65,7 @@ async def serve(context: RoleContext, task_status: trio.TaskStatus[Answering]) -
         extend_heap()  # a direct write from large pages is one transfer, not 256 for each MiB
     if config[DeviceSettings].direct_writes:
         world = replace(world, disk=DirectDisk())
-    async with open_node(world, data, config, VOLUME_SLOT) as node, trio.open_nursery() as nursery:
+    async with open_node(world, data, config) as node, trio.open_nursery() as nursery:
         world.disk.make_folder(node.folder.volumes)
         links = Links(world, node, config[NodesSettings])
         cluster = NodeCluster(world, node, links)

@@ -15,7 +15,6 @@ from storage.ledger.opened import Opened
 from storage.model.path import PathHasher
 from storage.model.reserved import SYSTEM_ACCOUNT, VOLUMES
 from storage.model.timestamp import HybridClock, process_id
-from storage.node.running import COMMAND_SLOT
 from storage.proxy.agreement.voters import Voters
 from storage.proxy.engine import Engine
 from storage.proxy.settings import EngineSettings
@@ -32,6 +31,8 @@ from storage.volume.segments.layout import Layout
 from storage.volume.waiting import gather
 
 REPAIR_S_MAX: Final = 3.0
+SLOT: Final = 4094
+"""Surveys may share a slot in timestamps, because they create no payloads."""
 
 
 async def survey(world: World, opened: Opened, *, reads_blocks: bool) -> OpenSegmentCounts:
@@ -70,7 +71,7 @@ async def survey(world: World, opened: Opened, *, reads_blocks: bool) -> OpenSeg
 
 
 def _account(world: World, opened: Opened) -> Account:
-    process = process_id(opened.node.number, COMMAND_SLOT, world.random.randrange(256))
+    process = process_id(opened.node.number, SLOT, world.random.randrange(256))
     hasher = PathHasher(bytes.fromhex(opened.cluster.hash_salt))
     clock, voters = HybridClock(world.clock, process), Voters(opened.replicas, REPAIR_S_MAX)
     store = Store(world, clock, hasher, opened.placement, voters, EngineSettings())

@@ -1,0 +1,54 @@
+"""Gives each process of a node the number by which its timestamps differ from the others'.
+
+Timestamps name payloads, so two processes that drew the same one would replace each other's data.
+A lock keeps living processes apart. A random choice separates a process from its predecessors,
+which matters if the clock has been set back.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from typing import Final
+
+from atoll.errors import RefusedError
+from atoll.world import Random
+from atoll.world.file_lock import FLOCK
+from atoll.world.ownership import open_shared
+
+SLOTS: Final = range(1024, 4000)
+"""Processes of 0.4.0 and older have fixed slots outside of this range."""
+
+
+@contextmanager
+def claim_slot(path: Path, random: Random) -> Iterator[int]:
+    """Hold a slot by locking one byte of an empty file, which is created if necessary.
+
+    Commands must also work if the disk is full or read-only. If the file cannot be opened, the
+    slot is therefore only random.
+
+    Raises:
+        RefusedError: other processes hold all slots.
+    """
+    start = random.randrange(len(SLOTS))
+    with ExitStack() as stack:
+        fd = None
+        with suppress(OSError):
+            fd = open_shared(path, os.O_WRONLY | os.O_CREAT)
+            stack.callback(os.close, fd)
+        for slot in (*SLOTS[start:], *SLOTS[:start]):
+            if fd is None or _try_lock(fd, slot):
+                yield slot
+                return
+    raise RefusedError(f"{len(SLOTS)} processes already have the store on this node open")
+
+
+def _try_lock(fd: int, offset: int) -> bool:
+    try:
+        fcntl.fcntl(fd, fcntl.F_OFD_SETLK, FLOCK.pack(fcntl.F_WRLCK, os.SEEK_SET, offset, 1, 0))
+    except (BlockingIOError, PermissionError):  # which one depends on the system
+        return False
+    return True
