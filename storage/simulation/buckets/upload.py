@@ -9,6 +9,7 @@ from storage.simulation.buckets.client import BucketClient
 from storage.simulation.buckets.history import History
 from storage.simulation.buckets.model import OBJECT, PART, Content, Need, md5
 from storage.simulation.buckets.session import DONE, GaveUpError, Request, Result
+from storage.simulation.faults import CLOCK_OFF
 
 NO_UPLOAD, INVALID_PART = "NoSuchUpload", "InvalidPart"
 
@@ -86,7 +87,9 @@ class Upload:
         if result.code == INVALID_PART:
             self._check(result, self._may_be_aborted or self._may_have_other_parts)
         # A repeated completion fails if the object or the note of its completion has expired.
-        self._check(result, self._may_be_aborted or result.was_repeated)
+        # The note of a rival expires at once if no majority contradicts its node's slow clock.
+        is_late = self._end == "completed" and client.run.cluster.faults.counts[CLOCK_OFF] > 0
+        self._check(result, self._may_be_aborted or result.was_repeated or is_late)
         self._record_end("completed")
         self.version = result.answer.headers.get("x-amz-version-id", "")
         if self.version:
