@@ -9,46 +9,53 @@ from __future__ import annotations
 
 import fcntl
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
 from atoll.errors import RefusedError
+from atoll.log import get_logger
 from atoll.world import Random
 from atoll.world.file_lock import FLOCK
 from atoll.world.ownership import open_shared
 
 SLOTS: Final = range(1024, 4000)
 """Processes of 0.4.0 and older have fixed slots outside of this range."""
+log = get_logger()
 
 
 @contextmanager
 def claim_slot(path: Path, random: Random) -> Iterator[int]:
     """Hold a slot by locking one byte of an empty file, which is created if necessary.
 
-    Commands must also work if the disk is full or read-only. If the file cannot be opened, the
-    slot is therefore only random.
+    Commands must also work if the disk is full or read-only. If the file cannot be opened or
+    locked, the slot is therefore only random.
 
     Raises:
         RefusedError: other processes hold all slots.
     """
     start = random.randrange(len(SLOTS))
+    order = (*SLOTS[start:], *SLOTS[:start])
     with ExitStack() as stack:
-        fd = None
-        with suppress(OSError):
+        try:
             fd = open_shared(path, os.O_WRONLY | os.O_CREAT)
             stack.callback(os.close, fd)
-        for slot in (*SLOTS[start:], *SLOTS[:start]):
-            if fd is None or _try_lock(fd, slot):
-                yield slot
-                return
-    raise RefusedError(f"{len(SLOTS)} processes already have the store on this node open")
+            slot = _lock_first_free(fd, order)
+        except OSError as error:
+            log.warning(
+                "cannot lock this file, so two processes may rarely overwrite each other's data",
+                path=str(path),
+                reason=str(error),
+            )
+            slot = order[0]
+        yield slot
 
 
-def _try_lock(fd: int, offset: int) -> bool:
-    try:
-        fcntl.fcntl(fd, fcntl.F_OFD_SETLK, FLOCK.pack(fcntl.F_WRLCK, os.SEEK_SET, offset, 1, 0))
-    except (BlockingIOError, PermissionError):  # which one depends on the system
-        return False
-    return True
+def _lock_first_free(fd: int, offsets: Sequence[int]) -> int:
+    for offset in offsets:
+        request = FLOCK.pack(fcntl.F_WRLCK, os.SEEK_SET, offset, 1, 0)
+        with suppress(BlockingIOError):
+            fcntl.fcntl(fd, fcntl.F_OFD_SETLK, request)
+            return offset
+    raise RefusedError(f"{len(offsets)} processes already have the store on this node open")
