@@ -35,6 +35,7 @@ from storage.node.decisions import Decisions
 from storage.node.key_delivery import deliver
 from storage.node.running import Running
 from storage.placement.node_file import rpc_address
+from storage.placement.rings import Rings
 from storage.placement.rings_file import Stage
 from storage.s3.encryption.keyring import CLUSTER_KEY, read_key_file
 from storage.s3.encryption.node_keys import node_keyring
@@ -230,9 +231,21 @@ class Rotation:
         return _compare({names[at]: report for at, report in reports.items()}, failures)
 
     async def _deliver(self, kind: str, value: object) -> None:
-        if failures := await deliver(self.running, kind, value):
-            reasons = "; ".join(f"node {address}: {why}" for address, why in failures.items())
+        rings = self.running.node.follower.rings
+        failures = await deliver(self.running, kind, value)
+        reasons = "; ".join(f"node {address}: {why}" for address, why in failures.items())
+        if not reasons and await self._may_have_new_members(rings):
+            reasons = "a node may have joined meanwhile"
+        if reasons:
             raise OperatorError(f"{reasons}; all data stays readable; repeat this command")
+
+    async def _may_have_new_members(self, rings: Rings) -> bool:
+        """Ask the store, as this node's rings may lag. A later member fetches the keys itself."""
+        decisions = Decisions(self.running.node.store)
+        if await decisions.is_current(rings.file.epoch):
+            return False
+        newest = await decisions.newest(rings.file.epoch)
+        return newest is None or not rings.members.issuperset(newest.nodes)
 
     def _moving(self) -> list[str]:
         is_at_rest = self.running.node.follower.rings.file.stage is Stage.REST
