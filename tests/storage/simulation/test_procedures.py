@@ -24,7 +24,7 @@ CASES = {
     "import: complete": (run.Imports, 1),
     "replication: complete": (run.BucketReplication, 12),
     "master key: retired": (run.MasterKeys, 4),
-    "join: done": (run.Join, 42),
+    "join: done": (run.Join, 2),
 }
 
 
