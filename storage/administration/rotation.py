@@ -30,6 +30,7 @@ from storage.administration.key_scan import KINDS, UNENCRYPTED, Action
 from storage.auditor.trash_review import review_cluster
 from storage.fleet.agreement import fingerprint
 from storage.fleet.fence import Fence
+from storage.model.errors import StoreError
 from storage.model.features import ADMINISTRATION
 from storage.node.decisions import Decisions
 from storage.node.key_delivery import deliver
@@ -234,18 +235,22 @@ class Rotation:
         rings = self.running.node.follower.rings
         failures = await deliver(self.running, kind, value)
         reasons = "; ".join(f"node {address}: {why}" for address, why in failures.items())
-        if not reasons and await self._may_have_new_members(rings):
-            reasons = "a node may have joined meanwhile"
-        if reasons:
+        if reasons := reasons or await self._find_missed_members(rings):
             raise OperatorError(f"{reasons}; all data stays readable; repeat this command")
 
-    async def _may_have_new_members(self, rings: Rings) -> bool:
-        """Ask the store, as this node's rings may lag. A later member fetches the keys itself."""
+    async def _find_missed_members(self, rings: Rings) -> str:
+        """Describe the nodes that have joined since some rings. Later ones fetch the keys."""
         decisions = Decisions(self.running.node.store)
-        if await decisions.is_current(rings.file.epoch):
-            return False
-        newest = await decisions.newest(rings.file.epoch)
-        return newest is None or not rings.members.issuperset(newest.nodes)
+        try:
+            if await decisions.is_current(rings.file.epoch):
+                return ""
+            newest = await decisions.newest(rings.file.epoch)
+        except StoreError as error:
+            return f"cannot check whether a node has joined: {error}"
+        if newest is None:
+            return "cannot check whether a node has joined: the rings have just changed"
+        missed = sorted(newest.nodes.keys() - rings.members)
+        return "; ".join(f"node {address} has just joined, and must run" for address in missed)
 
     def _moving(self) -> list[str]:
         is_at_rest = self.running.node.follower.rings.file.stage is Stage.REST

@@ -7,6 +7,7 @@ which matters if the clock has been set back.
 
 from __future__ import annotations
 
+import errno
 import fcntl
 import os
 from collections.abc import Iterator, Sequence
@@ -14,7 +15,6 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
-from atoll.errors import RefusedError
 from atoll.log import get_logger
 from atoll.world import Random
 from atoll.world.file_lock import FLOCK
@@ -31,9 +31,6 @@ def claim_slot(path: Path, random: Random) -> Iterator[int]:
 
     Commands must also work if the disk is full or read-only. If the file cannot be opened or
     locked, the slot is therefore only random.
-
-    Raises:
-        RefusedError: other processes hold all slots.
     """
     start = random.randrange(len(SLOTS))
     order = (*SLOTS[start:], *SLOTS[:start])
@@ -43,7 +40,7 @@ def claim_slot(path: Path, random: Random) -> Iterator[int]:
             stack.callback(os.close, fd)
             slot = _lock_first_free(fd, order)
         except OSError as error:
-            log.warning(
+            log.error(  # commands show nothing less severe
                 "cannot lock this file, so two processes may rarely overwrite each other's data",
                 path=str(path),
                 reason=str(error),
@@ -55,7 +52,7 @@ def claim_slot(path: Path, random: Random) -> Iterator[int]:
 def _lock_first_free(fd: int, offsets: Sequence[int]) -> int:
     for offset in offsets:
         request = FLOCK.pack(fcntl.F_WRLCK, os.SEEK_SET, offset, 1, 0)
-        with suppress(BlockingIOError):
+        with suppress(BlockingIOError, PermissionError):  # which one depends on the file system
             fcntl.fcntl(fd, fcntl.F_OFD_SETLK, request)
             return offset
-    raise RefusedError(f"{len(offsets)} processes already have the store on this node open")
+    raise OSError(errno.ENOLCK, f"none of its {len(offsets)} slots is free")

@@ -6,30 +6,30 @@ from random import Random
 
 import pytest
 
-from atoll.errors import RefusedError
 from storage.node import slots
 from storage.node.slots import SLOTS, claim_slot
 
 
-def test_a_slot_is_free_again_only_when_its_holder_ends(tmp_path, monkeypatch):
-    monkeypatch.setattr(slots, "SLOTS", SLOTS[:2])
+def test_a_slot_is_free_again_only_when_its_holder_ends(tmp_path):
     path = tmp_path / "slots"
     with claim_slot(path, Random(0)) as first, claim_slot(path, Random(0)) as second:
         assert first != second
-        with pytest.raises(RefusedError, match="2 processes"), claim_slot(path, Random(0)):
-            pass
     with claim_slot(path, Random(0)) as again:
         assert again == first
 
 
-@pytest.mark.parametrize("name", ["slots", "missing/slots"])
-def test_without_a_lock_the_slot_is_random_and_a_warning_is_logged(tmp_path, monkeypatch, name):
+@pytest.mark.parametrize(
+    ("name", "number"), [("slots", errno.ENOLCK), ("slots", errno.EACCES), ("missing/slots", 0)]
+)
+def test_without_a_lock_the_slot_is_random_and_an_error_is_logged(
+    tmp_path, monkeypatch, name, number
+):
     def refuse(*_):
-        raise OSError(errno.ENOLCK, "no locks")
+        raise OSError(number, "refused")
 
-    warnings = []
+    logged = []
     monkeypatch.setattr(fcntl, "fcntl", refuse)
-    monkeypatch.setattr(slots.log.__class__, "warning", lambda *_, **more: warnings.append(more))
+    monkeypatch.setattr(type(slots.log), "error", lambda *_, path, reason: logged.append(path))
     with claim_slot(tmp_path / name, Random(0)) as slot:
         assert slot in SLOTS
-    assert [warning["path"] for warning in warnings] == [str(tmp_path / name)]
+    assert logged == [str(tmp_path / name)]
