@@ -147,7 +147,8 @@ def inspect_packs(cluster: Cluster, device: int) -> None:
             expect(is_there or may_rot, f"{where}: payload {name.hex()} is gone")
 
 
-def _objects(snapshot: Snapshot) -> Iterator[tuple[bytes, ObjectRecord]]:
+def stored_objects(snapshot: Snapshot) -> Iterator[tuple[bytes, ObjectRecord]]:
+    """Yield every object record of an index, with its key."""
     for key, body in walk(snapshot, "objects", b"", b""):
         record = decode_entry(key, unpack_body(body))
         if record is not None:
@@ -198,7 +199,7 @@ def _check_payloads(
             files.add(payloads.locate(name)[0])
         else:
             inline.add(name)
-    for _, record in _objects(snapshot):
+    for _, record in stored_objects(snapshot):
         if record.location.where == Where.DAMAGED:
             waiting.add(payloads.path(record.payload_id))  # the replicator will still use it
     damaged = [one for one in scan_fragments(snapshot, CODED, b"", b"") if one.is_damaged]
@@ -291,7 +292,7 @@ def _replicated(index: Index, owners: Collection[bytes]) -> dict[str, dict[bytes
         return {
             "objects": {
                 key: record[:LOCATION_FIELD]
-                for key, record in _objects(snapshot)
+                for key, record in stored_objects(snapshot)
                 if record.container_id in owners
             },
             "rows": {
