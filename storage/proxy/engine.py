@@ -28,10 +28,7 @@ from storage.proxy.manifest import Manifest
 
 
 class Versioning(Enum):
-    """What a write does with the version that is there already.
-
-    The S3 names and meanings: Amazon S3 User Guide, "How S3 Versioning works".
-    """
+    """What a write does with the version that is there already; names and meanings are S3's."""
 
     OFF = "off"
     """Writes replace the null version, deletions remove it; others are not touched."""
@@ -386,6 +383,9 @@ class Engine(Protocol):
         Raises:
             UnavailableError: a voter does not answer.
         """
+
+    async def relist_version(self, container: ContainerRecord, record: ObjectRecord) -> None:
+        """Write the rows that a version's writer may have omitted, if the container exists."""
 
     async def current_version(self, container: ContainerRecord, name: str) -> ObjectRecord | None:
         """Return what `object` returns, or the delete marker that hides the older versions."""

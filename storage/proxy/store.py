@@ -23,7 +23,6 @@ from storage.model.path import PathHasher
 from storage.model.policies import Policies
 from storage.model.reserved import is_reserved
 from storage.model.row import Counters
-from storage.model.shards import belongs_to, is_shard, root_name
 from storage.model.sites import is_following, require_writable
 from storage.model.timestamp import ZERO, HybridClock, Timestamp
 from storage.model.version_rows import VersionEntry, VersionQuery
@@ -589,12 +588,10 @@ class Store:
                 may be from before a move, so the container's current one is used instead.
                 Nothing is done if the container was deleted.
         """
-        if is_shard(container.name):
-            root = await self.container(container.account, root_name(container.name))
-            if root is None or not belongs_to(container.name, root):
-                return
-        else:
-            root = await self.container(container.account, container.name)
-            if root is None or root.id != container.id:
-                return
-        await change_at_home(self._listing_repair.relist, root, name, versions, newest)
+        if root := await self.containers.find_root(container):
+            await change_at_home(self._listing_repair.relist, root, name, versions, newest)
+
+    async def relist_version(self, container: ContainerRecord, record: ObjectRecord) -> None:
+        name = record.name
+        replaced = await self.containers.null_versions(container, name) if record.is_null else []
+        await self.relist(container, name, [record.created, *replaced], record.changed)

@@ -251,10 +251,7 @@ class Versions:
     async def relist(self, container: ContainerRecord, stored: ObjectRecord) -> None:
         """Write the listing rows of a version, which a failed attempt may have left out."""
         with self._site.request():
-            versions = [stored.created]
-            if stored.is_null:
-                versions += await self._store.containers.null_versions(container, stored.name)
-            await self._store.relist(container, stored.name, versions, stored.changed)
+            await self._store.relist_version(container, stored)
 
     async def forget(self, container: ContainerRecord, tombstone: ObjectRecord) -> None:
         """Reclaim a tombstone early, so that its version id can exist again."""

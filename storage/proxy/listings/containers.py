@@ -34,7 +34,16 @@ from storage.model.mutation import ForgetRow, Mutation, Promise, Status
 from storage.model.path import collection_id
 from storage.model.reserved import is_reserved, parts_of
 from storage.model.row import Counters
-from storage.model.shards import SHARD_MAP, ShardMap, is_plain, is_shard, shard_map, with_map
+from storage.model.shards import (
+    SHARD_MAP,
+    ShardMap,
+    belongs_to,
+    is_plain,
+    is_shard,
+    root_name,
+    shard_map,
+    with_map,
+)
 from storage.model.tiers import tiers_of
 from storage.model.timestamp import ZERO, Timestamp
 from storage.model.version_rows import VersionEntry, VersionQuery, versions_id
@@ -92,6 +101,14 @@ class Containers:
         except UnavailableError as error:
             record = await self._reachable.container(name_hash, error)
         return record if record is not None and record.alive else None
+
+    async def find_root(self, record: ContainerRecord) -> ContainerRecord | None:
+        """Return the present record of a container, or of a shard's root; None once deleted."""
+        if is_shard(record.name):
+            root = await self.find(record.account, root_name(record.name))
+            return root if root is not None and belongs_to(record.name, root) else None
+        root = await self.find(record.account, record.name)
+        return root if root is not None and root.id == record.id else None
 
     async def recent(
         self, account: str, container: str, at: float | None = None

@@ -29,6 +29,7 @@ from atoll.world import World, wall_ms, wall_s
 from storage.device.pack_format import PACKED_BYTES_MAX
 from storage.model.container import ContainerRecord
 from storage.model.errors import (
+    ContainerMissingError,
     OutcomeUnknownError,
     PreconditionFailedError,
     QuotaExceededError,
@@ -382,7 +383,7 @@ class Multipart:
             if held.state is UploadState.CLAIMED:
                 composites = await self._reclaimer.composites_of(bucket, key, upload_id)
                 if composites:
-                    await self._finish(bucket, held, composites[0][0])
+                    await self._finish_earlier(bucket, held, composites[0][0])
                     raise NoSuchUploadError(upload_id)
             if held.completion is not None:
                 raise NoSuchUploadError(upload_id)
@@ -457,7 +458,7 @@ class Multipart:
             if held.state is UploadState.CLAIMED:
                 earlier = await self._reclaimer.composites_of(bucket, held.key, held.id)
                 if earlier:
-                    result = await self._finish(bucket, claimed, earlier[0][0])
+                    result = await self._finish_earlier(bucket, claimed, earlier[0][0])
                     return result._replace(completion=_repeated(result.completion, request))
             records, prepared = await both(
                 selection.select, partial(self._uploads.prepare, bucket, claimed)
@@ -508,6 +509,22 @@ class Multipart:
             if await self._uploads.change(bucket, claimed, released) is None:
                 return await self._uploads.find(bucket, claimed.key, claimed.id) is not None
         return True
+
+    async def _finish_earlier(
+        self, bucket: ContainerRecord, claimed: Upload, record: ObjectRecord
+    ) -> _Result:
+        """Do `_finish` with the object of a failed completion, which may not be listed yet.
+
+        Only its row prevents the deletion of the bucket, so no client may be told of it earlier.
+
+        Raises:
+            ContainerMissingError: the bucket was deleted.
+        """
+        await self._engine.relist_version(bucket, record)
+        current = await self._engine.container(bucket.account, bucket.name)
+        if current is None or current.id != bucket.id:
+            raise ContainerMissingError(bucket.name)
+        return await self._finish(bucket, claimed, record)
 
     async def _finish(
         self,

@@ -6,13 +6,19 @@ from hashlib import md5
 import pytest
 import trio
 
-from storage.model.errors import OutcomeUnknownError, UnavailableError
+from storage.model.errors import (
+    ContainerMissingError,
+    ContainerNotEmptyError,
+    OutcomeUnknownError,
+    UnavailableError,
+)
 from storage.model.mutation import Authority
+from storage.model.version_rows import VersionQuery
 from storage.proxy.engine import Versioning
 from storage.proxy.multipart.completion import CompletedPart
 from storage.proxy.multipart.errors import InvalidPartError, NoSuchUploadError
 from tests.storage.pauses import paused
-from tests.storage.proxy.multipart.multipart_env import BUCKET, multipart_env
+from tests.storage.proxy.multipart.multipart_env import ACCOUNT, BUCKET, multipart_env
 from tests.storage.proxy.test_transitions import sweep
 
 DATA = b"the only part"
@@ -212,3 +218,44 @@ async def test_a_repeated_part_that_a_failed_completion_has_chosen_stays(autojum
     assert len(await env.part_names()) == 2
     await deliver(env, request, 0, 1)
     assert await env.get("o") == DATA
+
+
+async def store_unlisted(env, **options):
+    """Let a completion store its record without its rows; return the upload and its parts."""
+    upload = await env.begin("o")
+    parts = [await env.part(upload, 1, DATA)]
+    await deliver(env, await fail(env, upload, parts, **options), 0, 1, 2)
+    assert await env.names(BUCKET) == []
+    return upload, parts
+
+
+@pytest.mark.parametrize("versioned", [Versioning.OFF, Versioning.ENABLED])
+@pytest.mark.parametrize("is_aborted", [False, True])
+async def test_a_repeated_completion_lists_the_object_of_the_failed_one(
+    autojump_clock, env, versioned, is_aborted
+):
+    upload, parts = await store_unlisted(env, versioned=versioned)
+    if is_aborted:  # the abort finds the object, and marks the upload as completed
+        with pytest.raises(NoSuchUploadError):
+            await env.multipart.abort(env.bucket, "o", upload.id)
+    completion = await env.complete(upload, parts, versioned=versioned)
+    assert await env.names(BUCKET) == ["o"]
+    (entry,) = await env.store.list_versions(env.bucket, VersionQuery())
+    assert entry.row.etag == completion.etag
+    with pytest.raises(ContainerNotEmptyError):
+        await env.store.delete_container(ACCOUNT, BUCKET)
+
+
+@pytest.mark.parametrize("step", ["composites_of", "relist"])
+async def test_a_repeated_completion_fails_if_the_bucket_is_deleted_meanwhile(
+    autojump_clock, env, step
+):
+    upload, parts = await store_unlisted(env)
+    owner = env.multipart._reclaimer if step == "composites_of" else env.store._listing_repair
+
+    async def complete():
+        with pytest.raises((ContainerMissingError, OutcomeUnknownError)):
+            await env.complete(upload, parts)
+
+    async with paused(complete, owner, step, after=step == "composites_of"):
+        await env.store.delete_container(ACCOUNT, BUCKET)
