@@ -239,7 +239,7 @@ class Rotation:
             raise OperatorError(f"{reasons}; all data stays readable; repeat this command")
 
     async def _find_missed_members(self, rings: Rings) -> str:
-        """Describe the nodes that have joined since some rings. Later ones fetch the keys."""
+        """Describe the nodes that have joined since these rings. Later ones fetch the keys."""
         decisions = Decisions(self.running.node.store)
         try:
             if await decisions.is_current(rings.file.epoch):
@@ -250,7 +250,7 @@ class Rotation:
         if newest is None:
             return "cannot check whether a node has joined: the rings have just changed"
         missed = sorted(newest.nodes.keys() - rings.members)
-        return "; ".join(f"node {address} has just joined, and must run" for address in missed)
+        return "; ".join(f"node {node} has just joined and may lack the key" for node in missed)
 
     def _moving(self) -> list[str]:
         is_at_rest = self.running.node.follower.rings.file.stage is Stage.REST

@@ -88,7 +88,7 @@ class Upload:
             self._check(result, self._may_be_aborted or self._may_have_other_parts)
         # A repeated completion fails if the object or the note of its completion has expired.
         # The note of a rival expires at once if no majority contradicts its node's slow clock.
-        # Any wrong clock in the run counts as that.
+        # The model assumes such a clock whenever the run has had a wrong one.
         is_late = self._end == "completed" and client.run.cluster.faults.counts[CLOCK_OFF] > 0
         self._check(result, self._may_be_aborted or result.was_repeated or is_late)
         self._record_end("completed")

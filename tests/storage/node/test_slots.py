@@ -18,6 +18,22 @@ def test_a_slot_is_free_again_only_when_its_holder_ends(tmp_path):
         assert again == first
 
 
+@pytest.mark.parametrize("number", [errno.EAGAIN, errno.EACCES])
+def test_either_error_of_a_held_lock_leads_to_the_next_slot(tmp_path, monkeypatch, number):
+    with claim_slot(tmp_path / "slots", Random(0)) as first:
+        pass
+    errors, lock = [OSError(number, "held")], fcntl.fcntl
+
+    def refuse_once(*arguments):
+        if errors:
+            raise errors.pop()
+        return lock(*arguments)
+
+    monkeypatch.setattr(fcntl, "fcntl", refuse_once)
+    with claim_slot(tmp_path / "slots", Random(0)) as second:
+        assert second != first
+
+
 @pytest.mark.parametrize(
     ("name", "number"), [("slots", errno.ENOLCK), ("slots", errno.EACCES), ("missing/slots", 0)]
 )

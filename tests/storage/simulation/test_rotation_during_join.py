@@ -10,6 +10,7 @@ from atoll.cluster import require_cluster
 from atoll.crypto.master_secrets import current_version
 from atoll.errors import OperatorError
 from storage.administration.rotation import Rotation
+from storage.model.errors import UnavailableError
 from storage.node.decisions import Decisions
 from storage.simulation import machine
 from storage.simulation.cluster import Cluster, Shape
@@ -17,8 +18,8 @@ from storage.simulation.faults import DATA, FaultInjector
 from storage.simulation.seeded import run_seeded
 
 
-@pytest.mark.parametrize(("joined", "version"), [({"10.0.0.9:6200": 9}, 1), ({}, 2)])
-def test_a_rotation_notices_a_member_that_its_own_rings_lack(monkeypatch, joined, version):
+def rotate_after(monkeypatch, joined):
+    """Rotate by outdated rings; return the nodes' current key versions, and the refusals."""
     monkeypatch.setattr(machine, "DUTIES", ())  # so that no keeper fetches the new rings
     rng = random.Random(0)
     cluster = Cluster(Shape(3, 1, 3, 1), rng, FaultInjector(rng, 3, lambda *_: None))
@@ -42,5 +43,26 @@ def test_a_rotation_notices_a_member_that_its_own_rings_lack(monkeypatch, joined
 
     run_seeded(0, main)
     versions = {current_version(require_cluster(one.disk, DATA.root)) for one in cluster.machines}
-    assert versions == {version}
-    assert ["joined" in refusal for refusal in refusals] == [True] * len(joined)
+    return versions, refusals
+
+
+def test_a_rotation_notices_a_member_that_its_own_rings_lack(monkeypatch):
+    versions, (refusal,) = rotate_after(monkeypatch, {"10.0.0.9:6200": 9})
+    assert versions == {1}
+    assert "node 10.0.0.9:6200 has just joined" in refusal
+
+
+def test_newer_rings_with_the_same_members_do_not_stop_a_rotation(monkeypatch):
+    assert rotate_after(monkeypatch, {}) == ({2}, [])
+
+
+@pytest.mark.parametrize("reason", ["no majority", "the rings have just changed"])
+def test_a_rotation_stops_if_it_cannot_read_the_newest_rings(monkeypatch, reason):
+    async def newest(*_):
+        if reason == "no majority":
+            raise UnavailableError(reason)
+
+    monkeypatch.setattr(Decisions, "newest", newest)
+    versions, (refusal,) = rotate_after(monkeypatch, {})
+    assert versions == {1}
+    assert f"cannot check whether a node has joined: {reason}" in refusal
