@@ -23,8 +23,8 @@ class TrashWatch(Activity):
 
     def __init__(self, run: RunContext) -> None:
         super().__init__(run)
-        self._generations: dict[str, int] = {}
-        self._writes_of_deleted_accounts: set[bytes] = set()
+        self._recreated: dict[str, accounts.AccountRecord] = {}
+        self._earlier_writes: dict[bytes, ObjectRecord] = {}
 
     def check_commit(self, commit: Commit) -> None:
         """Check the changes of a commit; raises ViolationError."""
@@ -41,20 +41,25 @@ class TrashWatch(Activity):
         removed = [
             entry for entry in walk_trash(commit.before) if not read_entry(commit.after, entry.name)
         ]
-        expected = sum(
-            entry.is_replaced and entry.write_id in self._writes_of_deleted_accounts
-            for entry in removed
-        )
+        expected = sum(self._is_postdated(entry.write_id) for entry in removed)
         expect(restores <= expected, f"device {commit.device} restores from its trash: {removed}")
+
+    def _is_postdated(self, write_id: bytes) -> bool:
+        record = self._earlier_writes.get(write_id)
+        return record is not None and record.created > self._recreated[record.account].created
 
     def _follow_account(self, account: accounts.AccountRecord | None) -> None:
         """When an account is created again, note the writes that it had before."""
-        if account is not None and account.generation > self._generations.get(account.name, 1):
-            self._generations[account.name] = account.generation
-            self._writes_of_deleted_accounts |= {
-                record.write_id
+        if account is None or account.generation == 1:
+            return
+        known = self._recreated.get(account.name)
+        self._recreated[account.name] = accounts.merge_accounts(known or account, account)
+        if known is None or known.generation < account.generation:
+            self._earlier_writes |= {
+                write_id: record
                 for record in self._records()
                 if record.account == account.name and not is_reserved(record.container)
+                for write_id in (record.write_id, record.payload_id)  # fragments have the second
             }
 
     def _records(self) -> Iterator[ObjectRecord]:

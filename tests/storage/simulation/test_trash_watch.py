@@ -2,6 +2,7 @@
 
 import random
 from collections import Counter
+from functools import partial
 
 import pytest
 import trio
@@ -9,6 +10,7 @@ import trio
 from storage.model.trash import read_totals
 from storage.proxy.engine import Attributes, BytesBody
 from storage.proxy.garbage import ListedObject
+from storage.proxy.trash.evidence import Evidence
 from storage.simulation import machine
 from storage.simulation.activity import RunContext
 from storage.simulation.checker import Checker, ViolationError
@@ -35,8 +37,8 @@ async def trash_and_restore(name, store):
     await store.trash.restore_name(store.hasher("a", "c", name))
 
 
-def count_restores(names):
-    """Store "old" by a clock that is ahead, create the account again, and store "new"."""
+def count_restores(scenario):
+    """Run a scenario with a worker whose clock is ahead, and one whose clock is correct."""
     rng = random.Random(0)
     faults = FaultInjector(rng, 3, lambda *_: None)
     cluster = Cluster(Shape(3, 1, 3, 1), rng, faults)
@@ -51,17 +53,28 @@ def count_restores(names):
             await trio.sleep(2)
             await correct.call(lambda store: store.create_container("a", "c", {}))
             cluster.skew(cluster.machines[0], 4)
-            await ahead.call(lambda store: put("old", store))
-            await correct.call(lambda store: store.delete_account("a"))
-            await correct.call(lambda store: store.update_account("a", {}))
-            await ahead.call(lambda store: put("new", store))
-            for name in names:
-                await correct.call(lambda store, name=name: trash_and_restore(name, store))
+            await scenario(ahead.call, correct.call)
             await trio.sleep(1)
             nursery.cancel_scope.cancel()
 
     run_seeded(0, main)
     return [read_totals(snapshot).restored for snapshot in Stored(cluster).snapshots.values()]
+
+
+def assert_reported(scenario, name):
+    with pytest.raises(ExceptionGroup) as raised:
+        count_restores(scenario)
+    assert raised.group_contains(ViolationError, match=f"restores from its trash.*name='{name}'")
+
+
+async def recreate_and_restore(names, ahead, correct):
+    await correct(partial(put, "dated correctly"))
+    await ahead(partial(put, "postdated"))
+    await correct(lambda store: store.delete_account("a"))
+    await correct(lambda store: store.update_account("a", {}))
+    await ahead(partial(put, "new"))
+    for name in names:
+        await correct(partial(trash_and_restore, name))
 
 
 @pytest.fixture(autouse=True)
@@ -70,11 +83,45 @@ def no_duties(monkeypatch):
 
 
 def test_a_postdated_object_of_the_deleted_account_may_be_restored():
-    assert count_restores(["old"]) == [1, 1, 1]
+    assert count_restores(partial(recreate_and_restore, ["postdated"])) == [1, 1, 1]
 
 
-@pytest.mark.parametrize("names", [["new"], ["old", "new"]])
+@pytest.mark.parametrize("names", [["new"], ["postdated", "new"]])
 def test_the_restore_of_an_object_of_the_new_account_is_reported(names):
-    with pytest.raises(ExceptionGroup) as raised:
-        count_restores(names)
-    assert raised.group_contains(ViolationError, match="restores from its trash.*name='new'")
+    assert_reported(partial(recreate_and_restore, names), "new")
+
+
+def test_the_restore_of_a_correctly_dated_object_of_the_deleted_account_is_reported(monkeypatch):
+    async def always(*_):
+        return True
+
+    monkeypatch.setattr(Evidence, "_is_of_living_account", always)
+    assert_reported(partial(recreate_and_restore, ["dated correctly"]), "dated correctly")
+
+
+def test_a_deletion_that_arrives_too_late_to_take_effect_excuses_nothing():
+    async def delete_late(store):
+        deleted = (await store.accounts.find("a"))._replace(deleted=store.clock.now())
+        await store.update_account("a", {"x": "y"})
+        await put("new", store)
+        await store.accounts._write(deleted)
+        await trash_and_restore("new", store)
+
+    assert_reported(lambda _, correct: correct(delete_late), "new")
+
+
+def test_the_earlier_date_of_two_concurrent_creations_counts():
+    async def create_too(store):
+        account, now = await store.accounts.find("a"), store.clock.now()
+        assert now < account.created
+        await store.accounts._write(account._replace(created=now, changed=now))
+        await trio.sleep(1)
+        await trash_and_restore("postdated", store)
+
+    async def scenario(ahead, correct):
+        await ahead(partial(put, "postdated"))
+        await correct(lambda store: store.delete_account("a"))
+        await ahead(lambda store: store.update_account("a", {}))
+        await correct(create_too)
+
+    assert count_restores(scenario) == [1, 1, 1]
