@@ -385,7 +385,7 @@ class Engine(Protocol):
         """
 
     async def relist_version(self, container: ContainerRecord, record: ObjectRecord) -> None:
-        """Write the rows that a version's writer may have omitted, if the container exists."""
+        """Write a version's listing rows again; do nothing if the container was deleted."""
 
     async def current_version(self, container: ContainerRecord, name: str) -> ObjectRecord | None:
         """Return what `object` returns, or the delete marker that hides the older versions."""

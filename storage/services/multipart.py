@@ -8,6 +8,7 @@ from contextlib import suppress
 from atoll.object_store import BINARY, StoredObject
 from storage.model.container import ContainerRecord
 from storage.placement.epochs import Epochs
+from storage.proxy.earlier_writes import list_version
 from storage.proxy.engine import Attributes, Engine
 from storage.proxy.multipart.completion import CompletedPart
 from storage.proxy.multipart.errors import NoSuchUploadError
@@ -67,7 +68,9 @@ class StoredMultipart:
         with translating(), self._epochs.request():
             with answering():
                 uploads, place = await self._open()
-                if await (await self._engine()).object(place, self._name) is not None:
+                engine = await self._engine()
+                if record := await engine.object(place, self._name):
+                    await list_version(engine, place, record)
                     return
             stored = await self.parts(upload_id)
             parts = [CompletedPart(number, part.etag) for number, part in stored.items()]

@@ -82,6 +82,7 @@ ROOMS = {
         "engine",
         "imports",
         "system_containers",
+        "earlier_writes",
         "payloads",
         "garbage",
         "registers",

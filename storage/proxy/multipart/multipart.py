@@ -29,7 +29,6 @@ from atoll.world import World, wall_ms, wall_s
 from storage.device.pack_format import PACKED_BYTES_MAX
 from storage.model.container import ContainerRecord
 from storage.model.errors import (
-    ContainerMissingError,
     OutcomeUnknownError,
     PreconditionFailedError,
     QuotaExceededError,
@@ -42,6 +41,7 @@ from storage.model.reserved import parts_of, uploads_of
 from storage.model.row import STORAGE_CLASS
 from storage.model.sites import require_writable
 from storage.model.timestamp import HybridClock, Timestamp
+from storage.proxy.earlier_writes import list_version
 from storage.proxy.engine import (
     Attributes,
     Body,
@@ -513,17 +513,8 @@ class Multipart:
     async def _finish_earlier(
         self, bucket: ContainerRecord, claimed: Upload, record: ObjectRecord
     ) -> _Result:
-        """Do `_finish` with the object of a failed completion, which may not be listed yet.
-
-        Only its row prevents the deletion of the bucket, so no client may be told of it earlier.
-
-        Raises:
-            ContainerMissingError: the bucket was deleted.
-        """
-        await self._engine.relist_version(bucket, record)
-        current = await self._engine.container(bucket.account, bucket.name)
-        if current is None or current.id != bucket.id:
-            raise ContainerMissingError(bucket.name)
+        """Do `_finish` with the object of a failed completion, which may not be listed yet."""
+        await list_version(self._engine, bucket, record)
         return await self._finish(bucket, claimed, record)
 
     async def _finish(

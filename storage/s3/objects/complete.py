@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from atoll.aws.xml import Content, Element
+from storage.proxy.earlier_writes import list_current
 from storage.proxy.multipart.checksums import ChecksumPlan
 from storage.proxy.multipart.completion import CompletedPart
 from storage.proxy.multipart.uploads import Completion, UploadState
@@ -19,7 +20,7 @@ from storage.s3.objects.multipart import object_location
 from storage.s3.objects.multipart_refusals import multipart_refusals
 from storage.s3.objects.ranges import PART_NUMBER_MAX
 from storage.s3.objects.reference_conditions import resolve_condition
-from storage.s3.replication.receiving import newer_only
+from storage.s3.replication.receiving import ReplicaRefusedError, newer_only
 from storage.s3.request import Request, RequestHeaders
 from storage.s3.response import Response, document
 from storage.s3.routes import Handler
@@ -73,19 +74,23 @@ class Completions:
             # An earlier completion of this upload may have created the version already.
             if not version or (upload is not None and upload.state is UploadState.OPEN):
                 announce([*encryption, *version])
-            with multipart_refusals(upload_id):
-                completion = await self._multipart.complete(
-                    container,
-                    key,
-                    upload_id,
-                    parts,
-                    checksum=checksum,
-                    size_bytes=size_bytes,
-                    condition=condition,
-                    versioned=versioning_of(container),
-                    write_id=write_id,
-                    known=upload,
-                )
+            try:
+                with multipart_refusals(upload_id):
+                    completion = await self._multipart.complete(
+                        container,
+                        key,
+                        upload_id,
+                        parts,
+                        checksum=checksum,
+                        size_bytes=size_bytes,
+                        condition=condition,
+                        versioned=versioning_of(container),
+                        write_id=write_id,
+                        known=upload,
+                    )
+            except ReplicaRefusedError:
+                await list_current(self._services.engine, container, key)
+                raise
             return _answer(request, completion, plan, encryption)
 
         return await answer_slowly(request, work)

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from atoll.cohort import keep_step
 from atoll.world import wall_s
 from storage.model.object import ObjectRecord
+from storage.proxy.earlier_writes import list_current
 from storage.proxy.engine import Attributes
 from storage.s3.access.granting import Granting
 from storage.s3.attributes.headers import checksum_headers, etag_header
@@ -21,7 +22,7 @@ from storage.s3.objects.lock_rights import authorize_lock
 from storage.s3.objects.reference_conditions import resolve_condition
 from storage.s3.objects.uploading import CheckedBody, check_announced, check_size
 from storage.s3.replication.pending import pending
-from storage.s3.replication.receiving import Receiver, newer_only
+from storage.s3.replication.receiving import Receiver, ReplicaRefusedError, newer_only
 from storage.s3.request import Request
 from storage.s3.response import Response
 from storage.s3.routes import Handler
@@ -75,16 +76,20 @@ class Writes:
         )
         upload = sealing.take(attributes, body, body.length_bytes, body.etag)
         await keep_step()
-        record = await self._engine.put_object(
-            container,
-            key,
-            upload.attributes,
-            upload.body,
-            size_bytes=upload.size_bytes,
-            etag=upload.etag,
-            condition=condition,
-            versioned=versioning_of(container),
-        )
+        try:
+            record = await self._engine.put_object(
+                container,
+                key,
+                upload.attributes,
+                upload.body,
+                size_bytes=upload.size_bytes,
+                etag=upload.etag,
+                condition=condition,
+                versioned=versioning_of(container),
+            )
+        except ReplicaRefusedError:
+            await list_current(self._engine, container, key)
+            raise
         expiration = await self._expiration.headers(container, record)
         told = written_headers(request, record)
         await keep_step()

@@ -14,6 +14,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from storage.model.object import ObjectRecord
+from storage.proxy.earlier_writes import list_current
 from storage.proxy.engine import Condition, SeeingMarkers
 from storage.s3.access.authorization import Resource
 from storage.s3.attributes.versions import show_version, version_header
@@ -25,6 +26,14 @@ from storage.s3.services import Services
 HEADER = "x-atoll-replica"
 _HEADER = HEADER.encode("ascii")
 _TEXT = re.compile(r"([0-9a-f]{24})/([0-9a-f]{24}|null)")
+
+
+class ReplicaRefusedError(S3Error):
+    """The object here is at least as new as a replica.
+
+    Its sender will not try again, so that object must be listed before the error is reported; see
+    `storage.proxy.earlier_writes`.
+    """
 
 
 class Origin(NamedTuple):
@@ -90,9 +99,10 @@ class Receiver:
         if current is not None:
             try:
                 _require_older(current, origin)
-            except S3Error:
+            except ReplicaRefusedError:
                 while await request.body.receive():
                     pass  # read the rest, so that the sender gets the response
+                await list_current(self._engine, request.existing, request.key)
                 raise
         return {REPLICA: str(origin)}
 
@@ -118,4 +128,4 @@ def _require_older(current: ObjectRecord, origin: Origin) -> None:
     held = origin_of(current)
     if held >= origin:
         told = (version_header(current),) if held == origin else ()
-        raise S3Error("PreconditionFailed", Condition=HEADER, headers=told)
+        raise ReplicaRefusedError("PreconditionFailed", Condition=HEADER, headers=told)

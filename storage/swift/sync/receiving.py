@@ -10,6 +10,7 @@ from storage.model.errors import PreconditionFailedError
 from storage.model.header_text import decode, is_true
 from storage.model.object import NULL_VERSION, WRITTEN_ELSEWHERE, ObjectRecord
 from storage.model.timestamp import Timestamp
+from storage.proxy.earlier_writes import list_current
 from storage.proxy.engine import BytesBody, Engine
 from storage.swift.body import RequestBody, declared_length
 from storage.swift.changes import new_attributes
@@ -104,6 +105,7 @@ class Receiver:
         except PreconditionFailedError:
             while await body.receive():
                 pass  # some clients read no answer before they have sent everything
+            await list_current(self._engine, container, name)
             return page(202)
 
     async def _delete(

@@ -19,6 +19,7 @@ from storage.services.account import StoredAccount
 from storage.services.opening import open_store
 from tests.distinct import distinct_bytes
 from tests.storage.memory_store import memory_store
+from tests.storage.unlisted import without_rows
 
 SIZE_BYTES_MAX = 4 * 2**20
 IMAGE = distinct_bytes(3 * 2**20)  # several blocks, in a file
@@ -155,3 +156,14 @@ async def test_only_one_of_several_conditional_writers_succeeds(account: Account
     with pytest.raises(ConditionError):
         await account.delete("c", "o", condition=lambda old: old == stored)
     assert (await read_whole(account, "c", "o"))[1] == b"new"
+
+
+async def test_a_repeated_completion_lists_an_object_that_lacks_its_row(account, engine):
+    multipart = account.multipart("images", "a")
+    upload_id = await multipart.begin()
+    await multipart.write(upload_id, 1, pieces(b"data"))
+    with without_rows(engine, "images"):
+        await multipart.complete(upload_id)
+    assert await account.list("images") == []
+    await multipart.complete(upload_id)
+    assert [one.name for one in await account.list("images")] == ["a"]

@@ -21,6 +21,7 @@ from storage.swift.sync.sending import Synchronizer
 from tests.distinct import distinct_bytes
 from tests.storage.swift.swift_harness import Client, Swift, swift_api
 from tests.storage.swift.swift_oracle import ContainerSyncRealms
+from tests.storage.unlisted import without_rows
 from tests.storage.wrong_clocks import DAY_S, add_peer, jump
 
 REALMS = """
@@ -443,3 +444,11 @@ async def test_two_keepers_may_settle_the_same_note(pair: Pair) -> None:
     for note in 2 * waiting:
         await notes.settle(store, note)
     assert not [note async for note in notes.waiting(store)]
+
+
+async def test_an_object_that_has_arrived_without_its_row_is_listed_when_it_is_sent_again(pair):
+    with without_rows(pair.swift.memory.store, "c"):
+        assert await ask(pair.swift.anonymous) == 201
+    assert (await pair.one("GET", "c")).lines == []
+    assert await ask(pair.swift.anonymous) == 202
+    assert (await pair.one("GET", "c")).lines == ["o"]

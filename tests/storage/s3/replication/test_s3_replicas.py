@@ -11,6 +11,7 @@ from storage.s3.marks import REPLICATED, REPLICATION_STATUS
 from storage.s3.replication.receiving import HEADER, Receiver
 from tests.storage.s3.replication.replication_steps import BACK, keeper, replicate, rule, settle
 from tests.storage.s3.s3_harness import S3, ApiError, Client
+from tests.storage.unlisted import without_rows
 
 OLD, NEW = (f"{number:024x}/{number:024x}" for number in (1, 2))
 FAR = "f" * 24 + "/null"
@@ -159,3 +160,45 @@ async def test_what_a_killed_keeper_sent_and_did_not_note_is_there_once(
     assert after["VersionId"] == before["VersionId"]
     source = await tester.call("HeadObject", Bucket="photos", Key="a")
     assert source["ReplicationStatus"] == "COMPLETED"
+
+
+async def listed_keys(client):
+    found = await client.call("ListObjectVersions", Bucket="copies")
+    return [version["Key"] for version in found.get("Versions", ())]
+
+
+@pytest.mark.parametrize("origin", [OLD, NEW])
+async def test_the_object_because_of_which_a_replica_is_refused_is_listed(s3, tester, origin):
+    with without_rows(s3.memory.store, "copies"):
+        await put(tester, NEW)
+    assert await listed_keys(tester) == []
+    assert await put(tester, origin) == 412
+    assert await listed_keys(tester) == ["a"]
+
+
+async def test_so_is_one_that_has_overtaken_an_admitted_replica(s3, tester, monkeypatch):
+    admit = Receiver.admit
+
+    async def overtaken(*arguments):
+        marks = await admit(*arguments)
+        monkeypatch.setattr(Receiver, "admit", admit)
+        with without_rows(s3.memory.store, "copies"):
+            await put(tester, NEW)
+        return marks
+
+    monkeypatch.setattr(Receiver, "admit", overtaken)
+    assert await put(tester, NEW) == 412
+    assert await listed_keys(tester) == ["a"]
+
+
+async def test_so_is_one_that_has_overtaken_a_replica_in_parts(s3, tester):
+    answer = await tester.request("POST", "/copies/a", "uploads=", {HEADER: NEW})
+    upload = answer.xml("InitiateMultipartUploadResult").value("UploadId")
+    where = {"Bucket": "copies", "Key": "a", "UploadId": upload}
+    part = await tester.call("UploadPart", **where, PartNumber=1, Body=b"x")
+    with without_rows(s3.memory.store, "copies"):
+        await put(tester, NEW)
+    parts = {"Parts": [{"PartNumber": 1, "ETag": part["ETag"]}]}
+    with pytest.raises(ApiError, match="PreconditionFailed"):
+        await tester.call("CompleteMultipartUpload", **where, MultipartUpload=parts)
+    assert await listed_keys(tester) == ["a"]
