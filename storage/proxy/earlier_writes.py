@@ -21,13 +21,18 @@ async def list_version(engine: Engine, container: ContainerRecord, record: Objec
         UnavailableError: too few devices answer.
         OutcomeUnknownError: too few devices accept the rows, as during the container's deletion.
     """
-    await engine.relist_version(container, record)
-    current = await engine.container(container.account, container.name)
-    if current is None or current.id != container.id:
-        raise ContainerMissingError(container.name)
+    await engine.ensure_listed(container, record)
+    await _require_container(engine, container)
 
 
 async def list_current(engine: Engine, container: ContainerRecord, name: str) -> None:
     """Do `list_version` with a name's current version, if this store has one."""
     if record := await engine.current_version(container.local, name):
-        await list_version(engine, container, record)
+        await engine.ensure_listed(container, record)
+    await _require_container(engine, container)
+
+
+async def _require_container(engine: Engine, container: ContainerRecord) -> None:
+    current = await engine.container(container.account, container.name)
+    if current is None or current.id != container.id:
+        raise ContainerMissingError(container.name)

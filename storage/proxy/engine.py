@@ -384,8 +384,8 @@ class Engine(Protocol):
             UnavailableError: a voter does not answer.
         """
 
-    async def relist_version(self, container: ContainerRecord, record: ObjectRecord) -> None:
-        """Write a version's listing rows again; do nothing if the container was deleted."""
+    async def ensure_listed(self, container: ContainerRecord, record: ObjectRecord) -> None:
+        """Write a version's listing rows if they are missing, unless the container is deleted."""
 
     async def current_version(self, container: ContainerRecord, name: str) -> ObjectRecord | None:
         """Return what `object` returns, or the delete marker that hides the older versions."""

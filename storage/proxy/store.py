@@ -591,7 +591,7 @@ class Store:
         if root := await self.containers.find_root(container):
             await change_at_home(self._listing_repair.relist, root, name, versions, newest)
 
-    async def relist_version(self, container: ContainerRecord, record: ObjectRecord) -> None:
-        name = record.name
-        replaced = await self.containers.null_versions(container, name) if record.is_null else []
-        await self.relist(container, name, [record.created, *replaced], record.changed)
+    async def ensure_listed(self, container: ContainerRecord, record: ObjectRecord) -> None:
+        if not await self._listing_repair.is_listed(container, record):
+            versions = await self.containers.versions_to_list(container, record)
+            await self.relist(container, record.name, versions, record.changed)

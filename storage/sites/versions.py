@@ -18,17 +18,14 @@ from storage.model.mutation import Authority
 from storage.model.object import LINEAGE, NULL_VERSION, OF_PAYLOAD, TIMES, ObjectRecord, dated
 from storage.model.object import State as RecordState
 from storage.model.reserved import bucket_of_parts
-from storage.model.row import STORAGE_CLASS, VERSION, Row
+from storage.model.row import STORAGE_CLASS
 from storage.model.sites import Subject
 from storage.model.timestamp import Timestamp, milliseconds
-from storage.model.version_rows import version_row_name, versions_id
-from storage.proxy.agreement.quorum import majority
 from storage.proxy.engine import Attributes, Shown, Trailer
 from storage.proxy.manifest import Manifest, Segment
 from storage.proxy.objects.amendments import Amendments
 from storage.proxy.objects.grafts import Graft
 from storage.proxy.policy_moves import change_at_home
-from storage.replica import reads
 from storage.s3.encryption.seal import address_of
 from storage.s3.encryption.sealing import Upload
 from storage.sites.data_keys import resealed
@@ -223,35 +220,13 @@ class Versions:
         if self._site.now_ms() - milliseconds(stored.changed) >= RECENT_MS:
             return
         with self._site.request():
-            is_listed = await self._is_listed(container, stored)
-        if not is_listed:
-            await self.relist(container, stored)
-
-    async def _is_listed(self, container: ContainerRecord, stored: ObjectRecord) -> bool:
-        """Return whether a majority has a row that is at least as new as the record."""
-        records = self._store.records
-        location = records.router.route(container, stored.name).locations[0]
-
-        def matches(row: Row | None) -> bool:
-            if row is None or row.timestamp < stored.changed or row.deleted == stored.is_visible:
-                return False
-            return not (stored.is_null and row.extra and VERSION in row.extra)
-
-        async def has_row(owner_id: bytes, name: str) -> bool:
-            rows = await records.context.voters.read(
-                location.voters, lambda replica: replica.read(reads.ROW, owner_id, name)
-            )
-            return sum(map(matches, rows.values())) >= majority(len(location.voters))
-
-        if stored.is_null and await has_row(location.id, stored.name):
-            return True
-        row_name = version_row_name(stored.name, stored.created)
-        return await has_row(versions_id(location.id), row_name)
+            await self._store.ensure_listed(container, stored)
 
     async def relist(self, container: ContainerRecord, stored: ObjectRecord) -> None:
         """Write the listing rows of a version, which a failed attempt may have left out."""
         with self._site.request():
-            await self._store.relist_version(container, stored)
+            versions = await self._store.containers.versions_to_list(container, stored)
+            await self._store.relist(container, stored.name, versions, stored.changed)
 
     async def forget(self, container: ContainerRecord, tombstone: ObjectRecord) -> None:
         """Reclaim a tombstone early, so that its version id can exist again."""

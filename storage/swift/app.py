@@ -307,7 +307,10 @@ class SwiftApp:
             return await self._sync.write(request)
         if is_web:
             return await self._web.read(request)
-        return await route.handler(request)
+        response = await route.handler(request)
+        if request.is_synced and target.level is Level.OBJECT and request.method == "HEAD":
+            await self._sync.confirm(request)
+        return response
 
     async def _answer_form(self, request: Request) -> Response:
         request.record = await self._gate.container(request.target)

@@ -31,6 +31,7 @@ from storage.model.errors import (
 from storage.model.listing import Entry, Query
 from storage.model.metadata import merge, stamp
 from storage.model.mutation import ForgetRow, Mutation, Promise, Status
+from storage.model.object import ObjectRecord
 from storage.model.path import collection_id
 from storage.model.reserved import is_reserved, parts_of
 from storage.model.row import Counters
@@ -213,6 +214,13 @@ class Containers:
         if record.versioned_since == ZERO:
             return []
         return await self._reader.null_versions(record, name)
+
+    async def versions_to_list(
+        self, record: ContainerRecord, version: ObjectRecord
+    ) -> list[Timestamp]:
+        """Return the creation times of a version, and of the listed ones that it has replaced."""
+        replaced = await self.null_versions(record, version.name) if version.is_null else []
+        return [version.created, *replaced]
 
     async def entries(self, record: ContainerRecord, query: Query) -> list[Entry]:
         """List a container's objects."""

@@ -17,12 +17,15 @@ from storage.model.container import ContainerRecord
 from storage.model.errors import UnavailableError
 from storage.model.mutation import LogVersions
 from storage.model.object import ObjectRecord
+from storage.model.row import VERSION, Row
 from storage.model.sites import Subject, is_followed
 from storage.model.timestamp import ZERO, Timestamp
+from storage.model.version_rows import version_row_name, versions_id
 from storage.proxy.agreement.ballots import OutvotedError
-from storage.proxy.agreement.quorum import Verdict
+from storage.proxy.agreement.quorum import Verdict, majority
 from storage.proxy.registers.records import Records
 from storage.proxy.registers.writes import Target
+from storage.replica import reads
 
 _RELISTED = Branch("rows: a name was listed anew, as its records have it")
 
@@ -44,12 +47,38 @@ class ListingRepair:
     ) -> None:
         self._may_log = may_log
         self._voters = records.context.voters
+        self._router = records.router
         self._restore = restore
         self._clock = records.context.clock
         self._registers = records.registers
         self._writes = records.writes
         self._ballots = records.ballots
         self._attempts_max = records.context.settings.attempts_max
+
+    async def is_listed(self, container: ContainerRecord, record: ObjectRecord) -> bool:
+        """Return whether a majority has a row of a version that is at least as new as its record.
+
+        While a shard is being replaced, the answer is no, because its successor may lack the row.
+        """
+        location, *successors = self._router.route(container, record.name).locations
+
+        def matches(row: Row | None) -> bool:
+            if row is None or row.timestamp < record.changed or row.deleted == record.is_visible:
+                return False
+            return not (record.is_null and row.extra and VERSION in row.extra)
+
+        async def has_row(owner_id: bytes, name: str) -> bool:
+            rows = await self._voters.read(
+                location.voters, lambda replica: replica.read(reads.ROW, owner_id, name)
+            )
+            return sum(map(matches, rows.values())) >= majority(len(location.voters))
+
+        if successors:
+            return False
+        if record.is_null and await has_row(location.id, record.name):
+            return True
+        row_name = version_row_name(record.name, record.created)
+        return await has_row(versions_id(location.id), row_name)
 
     async def relist(
         self,

@@ -31,8 +31,8 @@ _TEXT = re.compile(r"([0-9a-f]{24})/([0-9a-f]{24}|null)")
 class ReplicaRefusedError(S3Error):
     """The object here is at least as new as a replica.
 
-    Its sender will not try again, so that object must be listed before the error is reported; see
-    `storage.proxy.earlier_writes`.
+    Its sender will not try again. So unless the replica is only a delete marker, that object must
+    be listed before the error is reported; see `storage.proxy.earlier_writes`.
     """
 
 

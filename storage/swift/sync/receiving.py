@@ -108,6 +108,10 @@ class Receiver:
             await list_current(self._engine, container, name)
             return page(202)
 
+    async def confirm(self, request: Request) -> None:
+        """List the object that a HEAD has found, because its sender will then skip the PUT."""
+        await list_current(self._engine, existing(request), request.target.object)
+
     async def _delete(
         self, container: ContainerRecord, name: str, moment: Timestamp, *, is_stale: bool
     ) -> Response:

@@ -4,16 +4,18 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from functools import partial
 from pathlib import Path
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 import pytest
 import trio
 
 from atoll.world import Stream
-from storage.model.errors import ObjectMissingError
+from storage.model.errors import ObjectMissingError, OutcomeUnknownError
 from storage.proxy.content.reading import verbatim
 from storage.s3.events.delivery import Delivery
+from storage.s3.events.task import TaskFailedError
 from storage.swift.sync import notes
 from storage.swift.sync.existing import send_existing
 from storage.swift.sync.realms import Realms, RealmsFileError, sign
@@ -452,3 +454,33 @@ async def test_an_object_that_has_arrived_without_its_row_is_listed_when_it_is_s
     assert (await pair.one("GET", "c")).lines == []
     assert await ask(pair.swift.anonymous) == 202
     assert (await pair.one("GET", "c")).lines == ["o"]
+
+
+async def send_without_row(pair):
+    """Send an object whose row is lost; return the function that sends it again."""
+    store = pair.swift.memory.store
+    await pair.one("PUT", "c", "o", body=b"1")
+    send = partial(pair.synchronizer.send, await store.container("AUTH_test", "c"), "o")
+    with without_rows(store, "d"):
+        await send()
+    assert (await pair.two("GET", "d")).lines == []
+    return send
+
+
+async def test_an_object_that_the_sender_finds_at_the_destination_is_listed(pair):
+    send = await send_without_row(pair)
+    await send()
+    assert (await pair.two("GET", "d")).lines == ["o"]
+    with patch.object(pair.swift.memory.store, "relist") as relist:
+        await send()
+    relist.assert_not_called()
+
+
+async def test_the_sender_fails_while_the_destination_cannot_list_the_object(pair):
+    send = await send_without_row(pair)
+    failure = OutcomeUnknownError("too few devices confirmed the listing")
+    with (
+        patch.object(pair.swift.memory.store, "relist", side_effect=failure),
+        pytest.raises(TaskFailedError),
+    ):
+        await send()

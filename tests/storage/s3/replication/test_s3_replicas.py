@@ -8,6 +8,7 @@ from trio.testing import MockClock
 from storage.model.object import ObjectRecord
 from storage.proxy.engine import Attributes
 from storage.s3.marks import REPLICATED, REPLICATION_STATUS
+from storage.s3.replication import receiving
 from storage.s3.replication.receiving import HEADER, Receiver
 from tests.storage.s3.replication.replication_steps import BACK, keeper, replicate, rule, settle
 from tests.storage.s3.s3_harness import S3, ApiError, Client
@@ -168,7 +169,7 @@ async def listed_keys(client):
 
 
 @pytest.mark.parametrize("origin", [OLD, NEW])
-async def test_the_object_because_of_which_a_replica_is_refused_is_listed(s3, tester, origin):
+async def test_refusing_a_replica_lists_the_existing_object(s3, tester, origin):
     with without_rows(s3.memory.store, "copies"):
         await put(tester, NEW)
     assert await listed_keys(tester) == []
@@ -176,7 +177,7 @@ async def test_the_object_because_of_which_a_replica_is_refused_is_listed(s3, te
     assert await listed_keys(tester) == ["a"]
 
 
-async def test_so_is_one_that_has_overtaken_an_admitted_replica(s3, tester, monkeypatch):
+async def test_an_object_that_overtakes_an_admitted_replica_is_listed(s3, tester, monkeypatch):
     admit = Receiver.admit
 
     async def overtaken(*arguments):
@@ -191,7 +192,7 @@ async def test_so_is_one_that_has_overtaken_an_admitted_replica(s3, tester, monk
     assert await listed_keys(tester) == ["a"]
 
 
-async def test_so_is_one_that_has_overtaken_a_replica_in_parts(s3, tester):
+async def test_an_object_that_overtakes_a_replica_in_parts_is_listed(s3, tester):
     answer = await tester.request("POST", "/copies/a", "uploads=", {HEADER: NEW})
     upload = answer.xml("InitiateMultipartUploadResult").value("UploadId")
     where = {"Bucket": "copies", "Key": "a", "UploadId": upload}
@@ -202,3 +203,20 @@ async def test_so_is_one_that_has_overtaken_a_replica_in_parts(s3, tester):
     with pytest.raises(ApiError, match="PreconditionFailed"):
         await tester.call("CompleteMultipartUpload", **where, MultipartUpload=parts)
     assert await listed_keys(tester) == ["a"]
+
+
+async def test_a_replica_is_not_confirmed_if_its_bucket_is_replaced_meanwhile(
+    s3, tester, monkeypatch
+):
+    with without_rows(s3.memory.store, "copies"):
+        await put(tester, NEW)
+    list_current = receiving.list_current
+
+    async def replace_bucket_first(*arguments):
+        await tester.call("DeleteBucket", Bucket="copies")
+        await tester.call("CreateBucket", Bucket="copies")
+        await tester.call("PutObject", Bucket="copies", Key="a", Body=b"other")
+        await list_current(*arguments)
+
+    monkeypatch.setattr(receiving, "list_current", replace_bucket_first)
+    assert await put(tester, NEW) == 404
