@@ -592,6 +592,8 @@ class Store:
             await change_at_home(self._listing_repair.relist, root, name, versions, newest)
 
     async def ensure_listed(self, container: ContainerRecord, record: ObjectRecord) -> None:
-        if not await self._listing_repair.is_listed(container, record):
-            versions = await self.containers.versions_to_list(container, record)
-            await self.relist(container, record.name, versions, record.changed)
+        is_listed = await self._listing_repair.is_listed(container, record)
+        root = await self.containers.find_root(container)  # its shards may have changed meanwhile
+        if root is not None and not (is_listed and root.latest == container.latest):
+            versions = await self.containers.versions_to_list(root, record)
+            await self.relist(root, record.name, versions, record.changed)
