@@ -1,4 +1,4 @@
-"""Lists the object of an earlier write, before a client is told that it is stored.
+"""Lists the object of an earlier write, before a request reports it as stored.
 
 A write that failed may have stored its record without its listing rows, which the keeper adds only
 later. Until then the container counts as empty, and can be deleted. So whoever answers a repeated

@@ -127,5 +127,5 @@ def newer_only(system: Mapping[str, str]) -> Condition | None:
 def _require_older(current: ObjectRecord, origin: Origin) -> None:
     held = origin_of(current)
     if held >= origin:
-        told = (version_header(current),) if held == origin else ()
-        raise ReplicaRefusedError("PreconditionFailed", Condition=HEADER, headers=told)
+        headers = (version_header(current),) if held == origin else ()
+        raise ReplicaRefusedError("PreconditionFailed", Condition=HEADER, headers=headers)
