@@ -20,9 +20,10 @@ from ring.builder import Builder
 from storage.device.index_home import Label, write_label
 from storage.model.features import PACKS
 from storage.model.path import PathHasher
-from storage.model.policies import Policies, first_policies, write_policies
+from storage.model.policies import Policies, first_policies
 from storage.placement.node_file import NodeIdentity, write_node
-from storage.placement.rings import ACCOUNTS, CONTAINERS, Rings, ring_path
+from storage.placement.rings import ACCOUNTS, CONTAINERS, Rings, write_rings
+from storage.placement.rings_file import RingsFile
 from storage.placement.voters import Placement
 from storage.settings import StorageSettings
 from storage.simulation.doors.users import USERS_FILE
@@ -177,8 +178,8 @@ _DEFAULTS = Config()
 
 
 @cache
-def make_rings(shape: Shape) -> dict[str, bytes]:
-    """Return the rings of a cluster as files, by name."""
+def make_rings(shape: Shape) -> RingsFile:
+    """Return a cluster's first rings. They list all nodes, as those of a real cluster do."""
     policies = shape.policies
     replicas = {ACCOUNTS: shape.replicas, CONTAINERS: shape.replicas}
     replicas |= {one.ring_name: one.width for one in policies.all}
@@ -197,7 +198,8 @@ def make_rings(shape: Shape) -> dict[str, bytes]:
             )
         builder.rebalance(1, 0.0)
         found[name] = builder.dump()
-    return found
+    nodes = {address_of(number): number for number in range(shape.nodes)}
+    return RingsFile(rings=found, policies=policies.dump(), nodes=nodes)
 
 
 def address_of(node: int) -> str:
@@ -230,7 +232,7 @@ class Cluster:
         self.internet = Internet(random, DELAYS_S_MAX[random.randrange(len(DELAYS_S_MAX))])
         self._random = random
         self.config = _Settings(shape)
-        files = make_rings(shape)
+        rings = replace(make_rings(shape), cluster_id=identity.cluster_id)
         self.machines = [
             self.create_machine(number, range(number * shape.devices, (number + 1) * shape.devices))
             for number in range(shape.nodes)
@@ -240,7 +242,7 @@ class Cluster:
         self.abandoned: set[int] = set()
         self.second: Cluster | None = None
         for machine in self.machines:
-            self._furnish(machine, files)
+            self._furnish(machine, rings)
         if shape.has_packs:
             self.finish_upgrade()
 
@@ -271,7 +273,7 @@ class Cluster:
         for machine in self.machines:
             activate_all(machine.disk, DATA.root)
 
-    def _furnish(self, machine: Machine, files: dict[str, bytes]) -> None:
+    def _furnish(self, machine: Machine, rings: RingsFile) -> None:
         """Create a node's data folder."""
         disk, number = machine.disk, machine.number
         write_cluster(disk, DATA.root, self._identity)
@@ -280,10 +282,8 @@ class Cluster:
             extend_record(disk, DATA.root, FeatureRecord.of(features))
         node_id = f"{number:032x}"
         write_node(disk, DATA.root, NodeIdentity(node_id, number, address_of(number)))
-        write_policies(disk, DATA.rings, self.shape.policies)
         disk.replace(DATA.users, USERS_FILE)
-        for name, data in files.items():
-            disk.replace(ring_path(DATA.rings, name), data)
+        write_rings(disk, DATA.rings, rings)
         for device in machine.devices:
             self.format(machine, device, is_filled=True)
 

@@ -1,4 +1,4 @@
-"""A new master key is not used while a node that has just joined may lack it."""
+"""A new master key is not used while any member, old or new, may lack it."""
 
 import random
 from dataclasses import replace
@@ -10,11 +10,13 @@ from atoll.cluster import require_cluster
 from atoll.crypto.master_secrets import current_version
 from atoll.errors import OperatorError
 from storage.administration.rotation import Rotation
+from storage.fleet.removal import plan_removal
 from storage.model.errors import UnavailableError
 from storage.node.decisions import Decisions
 from storage.simulation import machine
 from storage.simulation.cluster import Cluster, Shape
 from storage.simulation.faults import DATA, FaultInjector
+from storage.simulation.operators import Operators
 from storage.simulation.seeded import run_seeded
 
 
@@ -66,3 +68,29 @@ def test_a_rotation_stops_if_it_cannot_read_the_newest_rings(monkeypatch, reason
     versions, (refusal,) = rotate_after(monkeypatch, {})
     assert versions == {1}
     assert f"cannot check whether a node has joined: {reason}" in refusal
+
+
+def test_a_rotation_reaches_a_founding_node_whose_last_device_was_drained():
+    rng = random.Random(0)
+    cluster = Cluster(Shape(4, 1, 3, 1), rng, FaultInjector(rng, 4, lambda *_: None))
+
+    async def drain(running):
+        await (await plan_removal(running, [3], print)).begin()
+
+    async def rotate(running):
+        rotation = await Rotation.open(running, print)
+        await rotation.add_version(await rotation.next_version())
+
+    async def main():
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(cluster.run)
+            await trio.sleep(5)
+            await cluster.workers[0].command(drain)
+            assert not await Operators(cluster, rng).wait()
+            assert 3 not in cluster.newest.devices
+            await cluster.workers[0].command(rotate)
+            nursery.cancel_scope.cancel()
+
+    run_seeded(0, main)
+    versions = [current_version(require_cluster(one.disk, DATA.root)) for one in cluster.machines]
+    assert versions == [2, 2, 2, 2]
