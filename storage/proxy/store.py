@@ -593,7 +593,7 @@ class Store:
 
     async def ensure_listed(self, container: ContainerRecord, record: ObjectRecord) -> None:
         is_listed = await self._listing_repair.is_listed(container, record)
-        root = await self.containers.find_root(container)  # its shards may have changed meanwhile
+        root = await self.containers.find_root(container)  # after the row, to notice any split
         if root is not None and not (is_listed and root.latest == container.latest):
             versions = await self.containers.versions_to_list(root, record)
             await self.relist(root, record.name, versions, record.changed)

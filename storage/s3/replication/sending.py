@@ -20,6 +20,7 @@ from storage.s3.access.owner import canonical_id
 from storage.s3.attributes.headers import object_headers
 from storage.s3.attributes.retention import format_date, retention_of
 from storage.s3.attributes.tags import TAGS, tags_of, to_xml
+from storage.s3.bucket_details import MAJORITY
 from storage.s3.encryption.seal import Mode, seal_of
 from storage.s3.events.task import (
     TaskDeclinedError,
@@ -117,12 +118,13 @@ class Sender:
 
     async def exists(self, key: str) -> bool:
         """Return whether the destination has a current object; raises if it does not say."""
+        strict = {MAJORITY: "true"}  # a minority of an Atoll cluster may have missed the object
         try:
-            return (await self._remote.ask("HEAD", key)).status != 404
+            return (await self._remote.ask("HEAD", key, None, strict)).status != 404
         except TaskDeclinedError:
             # A key that may not read objects may still read tags, but not every store has those.
             with suppress(TaskRefusedError):
-                answer = await self._remote.ask("GET", key, {"tagging": ""})
+                answer = await self._remote.ask("GET", key, {"tagging": ""}, strict)
                 if answer.status != 404 or b"NoSuchKey" in answer.body:
                     return answer.status != 404
             raise

@@ -12,6 +12,7 @@ from storage.model.object import NULL_VERSION, WRITTEN_ELSEWHERE, ObjectRecord
 from storage.model.timestamp import Timestamp
 from storage.proxy.earlier_writes import list_current
 from storage.proxy.engine import BytesBody, Engine
+from storage.proxy.registers.reachable import for_reader
 from storage.swift.body import RequestBody, declared_length
 from storage.swift.changes import new_attributes
 from storage.swift.large_objects.slo_manifest import parse_pieces
@@ -61,6 +62,7 @@ class Receiver:
         Raises:
             SwiftError: 401.
         """
+        for_reader.set(False)  # the sender skips a write because of what its HEAD finds
         target = parse_target(request.path)
         container = None
         if target.level is not Level.ACCOUNT:

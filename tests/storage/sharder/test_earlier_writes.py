@@ -9,9 +9,11 @@ from storage.model.errors import ContainerNotEmptyError, OutcomeUnknownError
 from storage.model.shards import shard_map
 from storage.placement.epochs import Epochs
 from storage.proxy.earlier_writes import list_current
+from storage.proxy.registers.listing_repair import ListingRepair
 from storage.sharder.copier import ShardCopier
 from tests.storage.memory_store import memory_store
-from tests.storage.sharder.shard_steps import current, names_in, put, start
+from tests.storage.sharder.shard_steps import current, names_in, put, split, start
+from tests.storage.unlisted import without_rows
 
 
 @pytest.mark.parametrize("has_split_ended", [False, True])
@@ -38,3 +40,20 @@ async def test_a_write_that_failed_between_two_shards_is_listed(
         assert await names_in(store) == ["o"]
         with pytest.raises(ContainerNotEmptyError):
             await store.delete_container("a", "c")
+
+
+async def test_a_split_during_the_check_of_the_row_is_noticed(autojump_clock):
+    async with memory_store(devices=4, replicas=3) as memory:
+        store = memory.store
+        await store.create_container("a", "c", {})
+        before = await current(store)
+        with without_rows(store, "c"):
+            await put(store, before, "o")
+
+        async def find_row_in_old_shard(*_):
+            await split(store, b"d")
+            return True
+
+        with patch.object(ListingRepair, "is_listed", side_effect=find_row_in_old_shard):
+            await list_current(store, before, "o")
+        assert await names_in(store) == ["o"]

@@ -14,6 +14,7 @@ import trio
 from atoll.world import Stream
 from storage.model.errors import ObjectMissingError, OutcomeUnknownError
 from storage.proxy.content.reading import verbatim
+from storage.proxy.registers.reachable import for_reader
 from storage.s3.events.delivery import Delivery
 from storage.s3.events.task import TaskFailedError
 from storage.swift.sync import notes
@@ -484,3 +485,16 @@ async def test_the_sender_fails_while_the_destination_cannot_list_the_object(pai
         pytest.raises(TaskFailedError),
     ):
         await send()
+
+
+async def test_only_a_majority_tells_a_sender_that_an_object_has_arrived(realms, autojump_clock):
+    async with swift_api(realms=realms, devices=3, replicas=3, policies=["3,available"]) as swift:
+        client = swift.clients["test:tester"]
+        await client("PUT", "c", **KEY)
+        assert await ask(swift.anonymous) == 201
+        for number in (1, 2):
+            swift.memory.devices[number].replica.failed = "it is away"
+        for_reader.set(True)  # as a worker does for a HEAD
+        assert (await client("HEAD", "c", "o")).status == 200
+        with patch.object(swift.memory.store, "ensure_listed"):  # its rows may have a majority
+            assert await ask(swift.anonymous, "HEAD") == 503
