@@ -32,7 +32,6 @@ from storage.s3.access.gate import Gate, ReadOnlyAccounts
 from storage.s3.access.owner import check_owner
 from storage.s3.addressing import Addressing, read_address
 from storage.s3.attributes.versions import asked_version
-from storage.s3.bucket_details import MAJORITY
 from storage.s3.configuration import Configurations
 from storage.s3.control import S3Control
 from storage.s3.cors import CORS_POINTER, allow_origins, let_page_read
@@ -47,7 +46,7 @@ from storage.s3.operations import Level
 from storage.s3.parameters import Parameters
 from storage.s3.prefetch import Hint, Prefetcher
 from storage.s3.rate_limits import RateLimitedAuthorizer
-from storage.s3.request import Request
+from storage.s3.request import MAJORITY, Request
 from storage.s3.response import XML, Response, of_store_error
 from storage.s3.routes import Handler, Routes
 from storage.s3.services import Services

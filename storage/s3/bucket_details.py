@@ -16,8 +16,6 @@ from storage.s3.request import Request
 
 DETAILS: Final = "x-atoll-details"
 """In a request: asks for the other details."""
-MAJORITY: Final = "x-atoll-majority"
-"""In a request: asks for 503 instead of a stale answer, whatever the storage policy allows."""
 OBJECTS: Final = "x-atoll-objects"
 SIZE_BYTES: Final = "x-atoll-size-bytes"
 NOW_MS: Final = "x-atoll-now-ms"

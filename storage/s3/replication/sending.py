@@ -20,7 +20,6 @@ from storage.s3.access.owner import canonical_id
 from storage.s3.attributes.headers import object_headers
 from storage.s3.attributes.retention import format_date, retention_of
 from storage.s3.attributes.tags import TAGS, tags_of, to_xml
-from storage.s3.bucket_details import MAJORITY
 from storage.s3.encryption.seal import Mode, seal_of
 from storage.s3.events.task import (
     TaskDeclinedError,
@@ -34,6 +33,7 @@ from storage.s3.replication.receiving import HEADER, Origin, origin_of
 from storage.s3.replication.remote import RemoteBucket
 from storage.s3.replication.source import Source
 from storage.s3.replication.upload import upload
+from storage.s3.request import MAJORITY
 
 _SENT_HEADERS = (
     b"content-",
