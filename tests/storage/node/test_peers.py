@@ -5,12 +5,11 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import cast
 
-from atoll.world.simulated import MemoryDisk, simulated_world
-from storage.model.policies import write_policies
+from atoll.world.simulated import simulated_world
 from storage.node.peers import STANDING, Known, Peers
 from storage.placement.epochs import Epochs
 from storage.placement.node_file import NodeIdentity
-from storage.placement.rings import Rings, read_rings, ring_path
+from storage.placement.rings import Rings, open_rings
 from storage.placement.rollback import CommitHistory
 from storage.replica.absent import AbsentReplica
 from storage.replica.interface import Replica
@@ -26,11 +25,7 @@ OWN, OTHER = address_of(0), address_of(1)
 
 def rings_of(devices: int) -> Rings:
     """Return the rings of two nodes with so many devices each."""
-    disk, shape = MemoryDisk(), Shape(2, devices, 2, 1)
-    write_policies(disk, DATA.rings, shape.policies)
-    for name, data in make_rings(shape).items():
-        disk.replace(ring_path(DATA.rings, name), data)
-    return read_rings(disk, DATA.rings)
+    return open_rings(make_rings(Shape(2, devices, 2, 1)), "the test")
 
 
 async def test_a_device_is_met_that_its_node_had_before_the_rings_came() -> None:
