@@ -9,9 +9,9 @@ from typing import Final, Protocol
 from atoll.aws.s3_client import ListedObject, RemoteS3Error, Strings, error_of, read_page
 from atoll.aws.xml import Element, XmlError, parse
 from atoll.http.client import HttpAnswer, HttpFailedError
+from atoll.http.majority import MAJORITY
 from storage.s3.bucket_details import DETAILS
 from storage.s3.errors import ERRORS
-from storage.s3.request import MAJORITY
 
 _SENDER: Final = "the store"
 _CONTROL_CHARACTER: Final = re.compile(rb"&#x(?:1?[0-9a-f]|fff[ef]);")

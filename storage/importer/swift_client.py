@@ -12,6 +12,7 @@ import trio
 
 from atoll.aws.s3_client import ANSWER_SIZE_BYTES_MAX, check_origin, trusting
 from atoll.http.client import HttpAnswer, HttpFailedError
+from atoll.http.majority import MAJORITY
 from atoll.http.pool import Download, HttpPool
 from atoll.world import World
 from storage.importer.source import (
@@ -143,7 +144,8 @@ class SwiftClient:
             async with self._signing_in:
                 if not self._token:
                     self._token, _ = await sign_in(self._world, self._address, self._secret)
-        return {"X-Auth-Token": self._token, "X-Newest": "true"}  # a replica may be outdated
+        # A replica may be outdated, at Swift and at Atoll.
+        return {"X-Auth-Token": self._token, "X-Newest": "true", MAJORITY: "true"}
 
     def _target(self, path: str, query: Mapping[str, str] | None) -> str:
         target = f"{self._path}/{quote(path)}" if path else self._path

@@ -12,6 +12,7 @@ from atoll.cohort import keep_step
 from atoll.features import FeatureUnavailableError
 from atoll.http.admission import RETRY_AFTER, SHED
 from atoll.http.asgi import Receive, Scope, Send
+from atoll.http.majority import MAJORITY_BYTES
 from atoll.log import get_logger, request_id
 from atoll.world import World
 from storage.auth.keys import Keys, NoSessions, Sessions, TokenKeys
@@ -46,7 +47,7 @@ from storage.s3.operations import Level
 from storage.s3.parameters import Parameters
 from storage.s3.prefetch import Hint, Prefetcher
 from storage.s3.rate_limits import RateLimitedAuthorizer
-from storage.s3.request import MAJORITY, Request
+from storage.s3.request import Request
 from storage.s3.response import XML, Response, of_store_error
 from storage.s3.routes import Handler, Routes
 from storage.s3.services import Services
@@ -73,7 +74,6 @@ _NO_BUCKET_OPERATIONS: Final = frozenset(("CreateBucket", "Preflight", "PostObje
 """Operations that find their bucket themselves, if they need one. PostObject authenticates late."""
 
 _LISTINGS: Final = frozenset(("ListObjects", "ListObjectsV2"))
-_MAJORITY: Final = MAJORITY.encode()
 _READING: Final = frozenset(("GET", "HEAD"))
 _EXPECTED_OWNER: Final = b"x-amz-expected-bucket-owner"
 
@@ -201,7 +201,7 @@ class S3App:
         if SHED in request.scope:
             return self._refusal(S3Error("SlowDown", headers=(RETRY_AFTER,)), request)
         headers = request.headers
-        if _MAJORITY in headers:
+        if MAJORITY_BYTES in headers:
             for_reader.set(False)
         host = headers.get(b"host", b"")
         host_bucket = self.addressing.bucket_of_host(host)

@@ -24,9 +24,6 @@ from storage.s3.signing.scheme import Claim
 
 RequestHeaders = Mapping[bytes, bytes]
 
-MAJORITY: Final = "x-atoll-majority"
-"""A header that asks for 503 instead of a stale answer, whatever the storage policy allows."""
-
 _NONE: Final[Mapping[str, Sequence[str]]] = {}
 
 

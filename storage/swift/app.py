@@ -10,6 +10,7 @@ from typing import Final, TypeAlias
 from atoll.features import FeatureUnavailableError
 from atoll.http.admission import RETRY_AFTER, SHED
 from atoll.http.asgi import Receive, Scope, Send
+from atoll.http.majority import MAJORITY_BYTES
 from atoll.log import get_logger, request_id
 from atoll.world import World
 from storage.auth.authenticator import Authenticator, Use
@@ -18,6 +19,7 @@ from storage.model.errors import OUTAGES, StoreError, StoreFullError
 from storage.model.event import Occasion, occasion
 from storage.proxy.agreement.request_scope import RequestScope, request_scope
 from storage.proxy.engine import Engine
+from storage.proxy.registers.reachable import for_reader
 from storage.ratelimit.limits import RateLimits
 from storage.s3.bucket_defaults import BucketDefaults
 from storage.s3.encryption.by_default import EncryptionByDefault
@@ -247,6 +249,8 @@ class SwiftApp:
     async def _answer(self, request: Request) -> Response | None:
         if SHED in request.scope:
             return page(503, RETRY_AFTER)
+        if MAJORITY_BYTES in request.headers:
+            for_reader.set(False)
         if self._domains is not None:
             host = request.scope.get(STORAGE_HOST) or request.headers.get(b"host", b"")
             request.path = self._domains.full_path(host, request.path)

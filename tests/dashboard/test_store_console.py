@@ -6,11 +6,11 @@ import re
 import pytest
 
 from atoll.aws.xml import document, parse
+from atoll.http.majority import MAJORITY
 from dashboard.events import describe
 from dashboard.pages.objects.notifications import describe_notification
 from dashboard.store.s3 import Bucket
 from dashboard.store.swift import Account
-from storage.s3.request import MAJORITY
 from tests.dashboard.dashboard_cloud import ALL_BUT_THE_STORE, dashboard_cloud
 from tests.dashboard.test_guards import MARKUP, check
 from tests.dashboard.test_object_pages import status_of

@@ -33,7 +33,6 @@ from storage.s3.replication.receiving import HEADER, Origin, origin_of
 from storage.s3.replication.remote import RemoteBucket
 from storage.s3.replication.source import Source
 from storage.s3.replication.upload import upload
-from storage.s3.request import MAJORITY
 
 _SENT_HEADERS = (
     b"content-",
@@ -118,13 +117,12 @@ class Sender:
 
     async def exists(self, key: str) -> bool:
         """Return whether the destination has a current object; raises if it does not say."""
-        strict = {MAJORITY: "true"}  # a minority of an Atoll cluster may have missed the object
         try:
-            return (await self._remote.ask("HEAD", key, None, strict)).status != 404
+            return (await self._remote.ask("HEAD", key)).status != 404
         except TaskDeclinedError:
             # A key that may not read objects may still read tags, but not every store has those.
             with suppress(TaskRefusedError):
-                answer = await self._remote.ask("GET", key, {"tagging": ""}, strict)
+                answer = await self._remote.ask("GET", key, {"tagging": ""})
                 if answer.status != 404 or b"NoSuchKey" in answer.body:
                     return answer.status != 404
             raise

@@ -14,6 +14,7 @@ from storage.s3.bucket_details import DETAILS
 from storage.s3.objects import keep_alive
 from tests.storage.buckets.accident import CHANGES, PLACE, before_accident, contents
 from tests.storage.buckets.test_restore import version_ids
+from tests.storage.minority import only_dead
 from tests.storage.proxy.test_full_devices import fill
 
 pytestmark = pytest.mark.slow
@@ -25,11 +26,6 @@ KEYS = "deleted", "new", "overwritten", "parts", "parts", "parts", "parts", "rel
 @pytest.fixture
 def one_by_one(monkeypatch):
     monkeypatch.setattr(restore_module, "AT_ONCE", 1)
-
-
-def only_dead(s3, *numbers):
-    for number, device in s3.memory.devices.items():
-        device.replica.failed = "its node is dead" if number in numbers else None
 
 
 async def set_quota(s3, spare_bytes):

@@ -27,6 +27,7 @@ SECRET = bytes(range(32))
 SOURCE_SECRET = "secret-of-the-source"
 ADDRESS = SourceAddress(kind="s3", url="http://source", user="KEY")
 BUCKET = "photos"
+_FORWARDED = re.compile(r"\n(range|x-amz-checksum-mode|x-atoll-majority): (.*)\r")
 _ID = re.compile(r"(?<=VersionId>)(?=[0-9a-f]{24}<)|(?<=VersionIdMarker>)(?=[0-9a-f]{24}<)")
 
 
@@ -167,7 +168,7 @@ class Migration:
                 assert method in ("GET", "HEAD"), "an import never changes its source"
                 self.requests.append(f"{method} {target}")
                 path, _, query = target.partition("?")
-                headers = dict(re.findall(r"\n(range|x-amz-checksum-mode): (.*)\r", data.decode()))
+                headers = dict(_FORWARDED.findall(data.decode()))
                 query = query.replace("=v.", "=")
                 answer = await self.old.client.request(method, path, query, headers)
                 if "versions=" in query:
@@ -190,8 +191,12 @@ class Migration:
 
 
 @asynccontextmanager
-async def migration(**store: Any) -> AsyncIterator[Migration]:
-    async with s3_api(seed=1) as source, s3_api(**store) as target, trio.open_nursery() as nursery:
+async def migration(source_store: Any = (), **store: Any) -> AsyncIterator[Migration]:
+    async with (
+        s3_api(seed=1, **dict(source_store)) as source,
+        s3_api(**store) as target,
+        trio.open_nursery() as nursery,
+    ):
         keyring = Keyring([SECRET], KMS_KEYS)
         engine = target.memory.store
         engine.imports = FallThrough(engine, keyring, SECRET)

@@ -22,6 +22,7 @@ from storage.swift.sync.existing import send_existing
 from storage.swift.sync.realms import Realms, RealmsFileError, sign
 from storage.swift.sync.sending import Synchronizer
 from tests.distinct import distinct_bytes
+from tests.storage.minority import AVAILABLE, only_dead
 from tests.storage.swift.swift_harness import Client, Swift, swift_api
 from tests.storage.swift.swift_oracle import ContainerSyncRealms
 from tests.storage.unlisted import without_rows
@@ -488,12 +489,11 @@ async def test_the_sender_fails_while_the_destination_cannot_list_the_object(pai
 
 
 async def test_only_a_majority_tells_a_sender_that_an_object_has_arrived(realms, autojump_clock):
-    async with swift_api(realms=realms, devices=3, replicas=3, policies=["3,available"]) as swift:
+    async with swift_api(realms=realms, **AVAILABLE) as swift:
         client = swift.clients["test:tester"]
         await client("PUT", "c", **KEY)
         assert await ask(swift.anonymous) == 201
-        for number in (1, 2):
-            swift.memory.devices[number].replica.failed = "it is away"
+        only_dead(swift, 1, 2)
         for_reader.set(True)  # as a worker does for a HEAD
         assert (await client("HEAD", "c", "o")).status == 200
         with patch.object(swift.memory.store, "ensure_listed"):  # its rows may have a majority
