@@ -19,7 +19,7 @@ from urllib.parse import quote, unquote_plus, urlsplit
 from atoll.aws.signer import Signer, canonical_query
 from atoll.aws.xml import Element, XmlError, parse
 from atoll.http.client import Body, HttpAnswer, HttpFailedError, OnPiece
-from atoll.http.majority import MAJORITY
+from atoll.http.majority import with_majority
 from atoll.http.pool import Download, HttpPool
 from atoll.world import World, wall_s
 
@@ -151,8 +151,6 @@ class S3Client:
         connections_max: further requests wait for a free connection.
         answer_size_bytes_max: limit for an answer that is not read with `download`.
         answer_s_max: how long such an answer may keep arriving.
-        allows_stale: whether a minority of an Atoll cluster may answer reads. By default it may
-            not, because backups, imports and replication delete or skip data by what they read.
 
     Raises:
         ValueError: the endpoint's certificate authority is invalid.
@@ -167,10 +165,8 @@ class S3Client:
         connections_max: int = 8,
         answer_size_bytes_max: int = ANSWER_SIZE_BYTES_MAX,
         answer_s_max: float = ANSWER_S_MAX,
-        allows_stale: bool = False,
     ) -> None:
         self._clock = world.clock
-        self._allows_stale = allows_stale
         self._pool = HttpPool(
             world,
             endpoint.url,
@@ -324,10 +320,8 @@ class S3Client:
         if query:
             target += f"?{canonical_query(query)}"
         now_s = wall_s(self._clock)
-        sent = self._signer.signed_headers(method, target, headers, _UNSIGNED, now_s)
-        if method in ("GET", "HEAD") and not self._allows_stale:
-            sent.setdefault(MAJORITY, "true")  # unsigned, because another store's proxy may drop it
-        return target, sent
+        signed = self._signer.signed_headers(method, target, headers, _UNSIGNED, now_s)
+        return target, with_majority(method, signed)
 
     def _check(self, answer: HttpAnswer) -> HttpAnswer:
         if answer.status // 100 == 2:

@@ -15,6 +15,7 @@ import trio
 from atoll.aws.signer import UNSIGNED_PAYLOAD, Credentials, Signer
 from atoll.crypto.certificates import trust_in
 from atoll.http.client import Body, HttpAnswer, HttpClient, HttpFailedError
+from atoll.http.majority import with_majority
 from atoll.web import HttpError
 from atoll.world import World, wall_s
 from dashboard.session import Session
@@ -122,6 +123,7 @@ class Store:
         body: Body,
         size_bytes: int | None,
     ) -> HttpAnswer:
+        headers = with_majority(method, headers)
         client = self._idle.pop() if self._idle else self._client()
         try:
             response = await client.request(method, target, headers.items(), body, size_bytes)

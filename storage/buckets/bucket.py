@@ -9,7 +9,6 @@ from typing import Final, Protocol
 from atoll.aws.s3_client import ListedObject, RemoteS3Error, Strings, error_of, read_page
 from atoll.aws.xml import Element, XmlError, parse
 from atoll.http.client import HttpAnswer, HttpFailedError
-from atoll.http.majority import MAJORITY
 from storage.s3.bucket_details import DETAILS
 from storage.s3.errors import ERRORS
 
@@ -27,20 +26,16 @@ class Transport(Protocol):
         """Return the answer, whatever its status.
 
         Each character of a header's value stands for one byte, as in an answer's headers.
+        Reads must fail rather than return stale data; see `atoll.http.majority`.
         """
 
 
 class Bucket:
     """A bucket. Requests raise `RemoteS3Error`. On cancel: a change may or may not be made."""
 
-    def __init__(self, transport: Transport, name: str, headers: Strings | None = None) -> None:
+    def __init__(self, transport: Transport, name: str) -> None:
         self._transport = transport
-        self._headers = headers or {}
         self.name = name
-
-    def consistent(self) -> Bucket:
-        """Return this bucket with reads that fail rather than return stale data."""
-        return Bucket(self._transport, self.name, {MAJORITY: "true"})
 
     async def request(
         self,
@@ -53,7 +48,7 @@ class Bucket:
         """Send a request that must succeed."""
         try:
             answer = await self._transport.send(
-                method, self.name, key, query or {}, {**self._headers, **(headers or {})}, body
+                method, self.name, key, query or {}, headers or {}, body
             )
         except HttpFailedError as error:
             raise RemoteS3Error(str(error)) from error

@@ -45,11 +45,7 @@ class Connection:
     def __init__(self, world: World, endpoint: S3Endpoint) -> None:
         self.world = world
         self.endpoint = endpoint
-        self._clients = [self._new_client()]
-
-    def _new_client(self) -> S3Client:
-        """Allow stale reads, because whoever must avoid them uses `Bucket.consistent`."""
-        return S3Client(self.world, self.endpoint, TIMEOUT_S, allows_stale=True)
+        self._clients = [S3Client(world, endpoint, TIMEOUT_S)]
 
     def bucket(self, name: str) -> Bucket:
         """Return a bucket, which need not exist.
@@ -76,7 +72,7 @@ class Connection:
             error = error_of(answer, "")
             if error.code == "AuthorizationHeaderMalformed" and len(self._clients) == 1:
                 self.endpoint = replace(self.endpoint, region=error.region or self.endpoint.region)
-                self._clients.append(self._new_client())
+                self._clients.append(S3Client(self.world, self.endpoint, TIMEOUT_S))
             elif error.is_transient:
                 await trio.sleep(pause_s)
             else:

@@ -117,7 +117,6 @@ async def restore_bucket(
     Args:
         store_flags: the flags that chose the store, for the commands that it prints.
     """
-    bucket = bucket.consistent()
     expiry = await read_expiry(bucket)
     time_ms = parse_time_ms(time, expiry.now_ms)
     restore = Restore(bucket, time_ms, expiry.now_ms, prefix, best_effort)

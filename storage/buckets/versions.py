@@ -66,7 +66,7 @@ async def deleted_keys(bucket: Bucket, prefix: str) -> AsyncGenerator[str]:
     """Yield the keys to `undelete`. References come last, because they may need the others."""
     for wants_references in False, True:
         key, is_pending, has_others = "", False, False
-        async with aclosing(bucket.consistent().versions(prefix)) as listing:
+        async with aclosing(bucket.versions(prefix)) as listing:
             async for version in listing:
                 if version.key != key:
                     key, is_pending = version.key, version.is_delete_marker
@@ -87,7 +87,6 @@ async def undelete(bucket: Bucket, key: str) -> None:
         NotRestoredError: the object exists, has no version left, or needs a customer's key.
         NotVersionedError: versioning is not enabled.
     """
-    bucket = bucket.consistent()
     stored = await bucket.request("GET", query={"versioning": ""})
     if root_of(stored, "VersioningConfiguration").value("Status") != "Enabled":
         raise NotVersionedError(f"Enable versioning of {bucket.name} to restore its objects.")

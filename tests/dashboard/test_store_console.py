@@ -6,10 +6,10 @@ import re
 import pytest
 
 from atoll.aws.xml import document, parse
+from atoll.http.client import HttpClient
 from atoll.http.majority import MAJORITY
 from dashboard.events import describe
 from dashboard.pages.objects.notifications import describe_notification
-from dashboard.store.s3 import Bucket
 from dashboard.store.swift import Account
 from tests.dashboard.dashboard_cloud import ALL_BUT_THE_STORE, dashboard_cloud
 from tests.dashboard.test_guards import MARKUP, check
@@ -56,14 +56,14 @@ def test_events_name_their_subject_and_author(operation, target, user_name, expe
 
 
 async def test_one_switch_keeps_deleted_objects_and_they_are_restored(small, monkeypatch):
-    listings, send = [], Bucket.send
+    reads, request = [], HttpClient.request
 
-    async def note_listings(client, method, name, key, query, headers, body):
-        if "versions" in query:
-            listings.append((query["prefix"], MAJORITY in headers))
-        return await send(client, method, name, key, query, headers, body)
+    async def note_reads(client, method, target, headers=(), *more, **options):
+        if method in ("GET", "HEAD") and re.match(r"(/v1/AUTH_\w+)?/photos", target):
+            reads.append(MAJORITY in dict(headers))
+        return await request(client, method, target, headers, *more, **options)
 
-    monkeypatch.setattr(Bucket, "send", note_listings)
+    monkeypatch.setattr(HttpClient, "request", note_reads)
     bucket = await (await small.signed_in()).submit("objects", do="create", name="photos")
     await bucket.upload({name: f"old {name}".encode() for name in ("a", "d/1", "d/2", "d/e/3")})
     settings = await (await bucket.follow("Settings")).press("Keep deleted objects")
@@ -76,7 +76,7 @@ async def test_one_switch_keeps_deleted_objects_and_they_are_restored(small, mon
     (await deleted.press("Restore", "a")).says("Restored 1 object")
     (await deleted.press("Restore", "a", status=422)).says("a was not restored. It is not deleted")
     (await (await deleted.press("Restore", "d")).press("Restore d/")).says("Restored 2 objects")
-    assert ("d/", True) in listings, "a stale listing would omit deleted objects"
+    assert set(reads) == {True}, "the console would write back what a stale read has found"
     for content in ("old a", "old d/1", "new d/2", "old d/e/3"):
         download = await bucket.browser.get(f"objects/photos/download?name={content[4:]}")
         assert download.html == content

@@ -81,7 +81,7 @@ async def restore_version(context: PageContext, key: str, version_id: str) -> No
             raise HttpError(409, f"Enable versioning of {client.name} to restore its objects.")
         await context.objects.restore_version(client.name, key, version_id)
         return
-    bucket, current = _bucket(context).consistent(), None
+    bucket, current = _bucket(context), None
     with _as_http_errors():
         async with aclosing(bucket.versions(key)) as listing:
             async for version in listing:

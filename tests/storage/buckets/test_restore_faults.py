@@ -6,7 +6,7 @@ import trio
 from atoll.aws.s3_client import RemoteS3Error
 from atoll.http.client import HttpFailedError
 from storage.buckets import restore as restore_module
-from storage.buckets.keep_deleted import keep_deleted, read_protection
+from storage.buckets.keep_deleted import keep_deleted, read_protection, set_versioning
 from storage.model.quotas import CONTAINER_BYTES
 from storage.proxy.registers.reachable import for_reader
 from storage.proxy.registers.writes import Writes
@@ -146,9 +146,21 @@ async def test_a_lone_replica_that_has_missed_the_mistake_is_not_believed(autoju
         await accident.happen()
         only_dead(s3, 1, 2)
         await trio.sleep(1)
-        assert await contents(accident.bucket) == accident.expected, "other clients see the past"
+        stale = await s3.clients["test:tester"].request("GET", "/photos/deleted")
+        assert stale.status == 200, "other clients see the past"
         with pytest.raises(RemoteS3Error, match="503"):
             await accident.restore()
+
+
+async def test_a_lone_replica_does_not_confirm_that_versioning_is_enabled(autojump_clock):
+    for_reader.set(True)
+    async with before_accident(**THREE, policies=["3,available"]) as (s3, accident):
+        only_dead(s3, 0)
+        await set_versioning(accident.bucket, is_on=False)
+        only_dead(s3, 1, 2)
+        await trio.sleep(1)
+        with pytest.raises(RemoteS3Error, match="503"):
+            await set_versioning(accident.bucket, is_on=True)
 
 
 async def test_a_listed_delete_marker_of_a_failed_deletion_is_not_believed(
