@@ -13,6 +13,7 @@ from atoll.aws.signer import Signer, canonical_query
 from atoll.config import Config, ServerSettings
 from atoll.crypto.certificates import trust_in
 from atoll.http.client import HttpAnswer, HttpClient, HttpFailedError
+from atoll.http.majority import with_majority
 from atoll.world import World, wall_s
 from orchestration.engine.client import ServiceClient
 from orchestration.resources.resource_type import RefusedError, StoreAnswer
@@ -107,6 +108,7 @@ class StoreClient:
         for name, value in headers.items():
             if _CONTROL.search(f"{name}{value}") or ":" in name:
                 raise RefusedError(400, f"Header {name[:50]!r} has an invalid character.")
+        headers = with_majority(method, headers)
         client = HttpClient(self._world, self._origin, TIMEOUT_S, self._tls)
         try:
             return await client.request(method, target, headers.items(), body)
