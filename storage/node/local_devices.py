@@ -169,6 +169,8 @@ class LocalDevices:
         """Open new devices as soon as their index exists, and close those that left the rings."""
         numbers = self._numbers(rings)
         self._awaited &= set(numbers)
+        for number in self._refused.keys() - set(numbers):
+            del self._refused[number]  # or its disk would be opened again if it returned
         for number in numbers:
             if number not in self._replicas:
                 self._await(number)
