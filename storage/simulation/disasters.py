@@ -225,7 +225,7 @@ class Disasters:
     async def _replace(self) -> None:
         """Replace the unlucky device with an empty one, once; perhaps restore an old copy first."""
         has_copy = self._copy is not None or self._old_disks.is_due
-        if self._cluster.shape.has_index_disks and not has_copy:
+        if self._index_disks.serves(self._unlucky) and not has_copy:
             await self._index_disks.strike(self._unlucky)
             if self._index_disks.end():
                 self._empty()

@@ -23,6 +23,11 @@ class IndexDisks:
         self._random = random
         self._fault: tuple[int, DeviceCopy, list[bytes]] | None = None
 
+    def serves(self, number: int) -> bool:
+        """Return whether a device has an index disk. Those that operators add have none."""
+        description = self._cluster.machine_of(number).folder(number).read()
+        return description is not None and bool(description.index_id)
+
     async def strike(self, number: int) -> None:
         """Take a device's index away, and wait a while. Call `end` afterwards, also on cancel."""
         machine, faults = self._cluster.machine_of(number), self._cluster.faults

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from storage.device.folder import DeviceFolder
-from storage.simulation import run
+from storage.simulation import cluster, run
 from storage.simulation.faults import INDEX_KINDS, FaultInjector
 from storage.simulation.patches import Patch
 from storage.simulation.scenarios import CHURN
@@ -40,3 +40,13 @@ def test_a_device_that_trusts_an_outdated_index_is_found():
 
     with Patch(DeviceFolder, "open_index", trust).applied():
         assert any("deleted packs" in run.simulate(seed, 150, 1).violation for seed in SEEDS)
+
+
+def test_a_device_that_holds_its_own_index_is_spared(monkeypatch):
+    """Such devices occur in every cluster, because operators add them without an index disk."""
+    monkeypatch.setattr(cluster, "write_label", lambda *_: None)
+    monkeypatch.setattr(DeviceFolder, "set_index_id", lambda *_: None)
+    reports = [run.simulate(seed, 50) for seed in SEEDS[:3]]
+    assert all(report.shape.has_index_disks for report in reports)
+    assert not any(report.faults[kind] for report in reports for kind in INDEX_KINDS)
+    assert not any(report.violation for report in reports)
