@@ -130,17 +130,23 @@ async def test_a_device_without_space_for_its_recovery_is_awaited(
     local.close()
 
 
-@pytest.mark.parametrize("has_left", [False, True])
+@pytest.mark.parametrize(
+    "later_rings", [[[0]], [[]], [[], [0]]], ids=["stays", "leaves", "reenters"]
+)
 async def test_a_missing_disk_that_returns_is_opened_only_if_the_rings_still_have_it(
-    tmp_path, nursery, autojump_clock, has_left
+    tmp_path, nursery, autojump_clock, later_rings
 ):
     world, node = real_world(), StorageFolder(tmp_path)
-    past = CommitHistory(world.disk, node.past)
-    local = LocalDevices(world, node, IDENTITY, ALONE, {}, LmdbIndex, past)
+    past, replicas = CommitHistory(world.disk, node.past), {}
+    local = LocalDevices(world, node, IDENTITY, ALONE, replicas, LmdbIndex, past)
     local.follow(SimpleNamespace(devices={0: SimpleNamespace()}))
     nursery.start_soon(local.run, AWAITED_S, AWAITED_S)
     await trio.sleep(1)
-    local.follow(SimpleNamespace(devices={} if has_left else {0: SimpleNamespace()}))
+    for numbers in later_rings:
+        local.follow(SimpleNamespace(devices={number: SimpleNamespace() for number in numbers}))
+        if not numbers:
+            replicas.clear()  # as `Peers.follow` does in a node
+        await trio.sleep(1)
     folder = DeviceFolder(world.disk, node.device(0))
     folder.format(world, IDENTITY.cluster_id, 0, MAP_SIZE_BYTES)
     folder.open_index(folder.check(IDENTITY.cluster_id, 0), writable=True).close()
@@ -148,4 +154,4 @@ async def test_a_missing_disk_that_returns_is_opened_only_if_the_rings_still_hav
     opened = list(local.by_number)
     nursery.cancel_scope.cancel()
     local.close()
-    assert opened == ([] if has_left else [0])
+    assert opened == later_rings[-1]
