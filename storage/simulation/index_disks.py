@@ -24,7 +24,7 @@ class IndexDisks:
         self._fault: tuple[int, DeviceCopy, list[bytes]] | None = None
 
     def serves(self, number: int) -> bool:
-        """Return whether a device has an index disk. Those that operators add have none."""
+        """Return whether a device has an index disk. An added device has none until replaced."""
         description = self._cluster.machine_of(number).folder(number).read()
         return description is not None and bool(description.index_id)
 

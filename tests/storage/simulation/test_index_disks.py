@@ -43,7 +43,7 @@ def test_a_device_that_trusts_an_outdated_index_is_found():
 
 
 def test_a_device_that_holds_its_own_index_is_spared(monkeypatch):
-    """Such devices occur in every cluster, because operators add them without an index disk."""
+    """Operators add devices without an index disk, also where the other devices have one."""
     monkeypatch.setattr(cluster, "write_label", lambda *_: None)
     monkeypatch.setattr(DeviceFolder, "set_index_id", lambda *_: None)
     reports = [run.simulate(seed, 50) for seed in SEEDS[:3]]
