@@ -164,8 +164,10 @@ class Durability(Activity):
         snapshots, payload_id = stored.snapshots, record.payload_id
         if tier_hash := self._tier_hash(record):
             versions = stored.versions(tier_hash, self._policies[tier_hash]).values()
-            are_data = [copy.is_data for copies in versions for copy in copies.values()]
-            return "" if are_data and all(are_data) else "its tier object"
+            # An older tombstone only cancelled an attempt that its writer then repeated.
+            records = [copy for copies in versions for copy in copies.values()]
+            newest = max(records, key=lambda copy: copy.changed, default=None)
+            return "" if newest is not None and newest.is_data else "its tier object"
         if (fragments := map_of(record)) is not None:
             for number, holder in enumerate(fragments.devices):
                 key = fragment_key(prefix, payload_id, number)

@@ -63,16 +63,7 @@ async def undo_overwrites(node):
             await other.take([undo], 1)
 
 
-@pytest.mark.parametrize(
-    ("destroy", "loss"),
-    [
-        (trash_records, "its record"),
-        (undo_overwrites, "its payload"),
-        (drop_one_fragment, "fragment"),
-        (delete_tier_object, "its tier object"),
-    ],
-)
-def test_a_loss_is_reported(monkeypatch, destroy, loss):
+def run_checked(monkeypatch, action):
     monkeypatch.setattr(machine, "DUTIES", ())
     rng = random.Random(0)
     faults = FaultInjector(rng, 3, lambda *_: None)
@@ -87,11 +78,49 @@ def test_a_loss_is_reported(monkeypatch, destroy, loss):
                 nursery.start_soon(current_scheduler().raise_failure)
                 nursery.start_soon(cluster.run)
                 await trio.sleep(2)
-                await destroy(cluster.workers[0].node)
+                await action(cluster.workers[0].node)
 
+    run_seeded(0, main)
+
+
+@pytest.mark.parametrize(
+    ("destroy", "loss"),
+    [
+        (trash_records, "its record"),
+        (undo_overwrites, "its payload"),
+        (drop_one_fragment, "fragment"),
+        (delete_tier_object, "its tier object"),
+    ],
+)
+def test_a_loss_is_reported(monkeypatch, destroy, loss):
     with pytest.raises(ExceptionGroup) as raised:
-        run_seeded(0, main)
+        run_checked(monkeypatch, destroy)
     assert raised.group_contains(ViolationError, match=f"'a/c/o' lacks {loss}")
+
+
+def test_an_outdated_tombstone_of_a_tier_object_is_no_loss(monkeypatch):
+    """A writer cancels an unconfirmed record with a tombstone, and one device misses the retry."""
+    stored = []
+
+    async def put_with_retry(node):
+        writes, clock = node.store.records.writes, node.store.records.context.clock
+        send, earlier = writes.send, clock.now()
+
+        async def miss_one_device(target, requests, rows, record, **options):
+            if record.container != "c":
+                cancelled = tombstone(
+                    "a", record.container, record.name, record.container_id, earlier
+                )
+                request = PutObject(target.name.policy, target.name.hash, cancelled)
+                await node.replicas[0].take([request], 1)
+                requests = {number: one for number, one in requests.items() if number != 0}
+            await send(target, requests, rows, record, **options)
+
+        writes.send = miss_one_device
+        stored.append(await put(node.store, REPLICATED, {STORAGE_CLASS: COLD_CLASS}))
+
+    run_checked(monkeypatch, put_with_retry)
+    assert stored
 
 
 def test_a_device_keeps_its_writes_while_it_replays_its_journal(monkeypatch):
