@@ -39,6 +39,8 @@ from storage.placement.rings_file import RingsFile, Stage
 from storage.placement.voters import Placement, Way
 from storage.proxy.agreement.quorum import majority
 
+REPLACEMENT_ADVICE = "the change cannot end without it; bring it back, or replace its disk"
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodeFacts:
@@ -101,7 +103,10 @@ def next_step(
         return Step(waiting=waiting)
     owners = owners_of(rings)
     if file.stage in (Stage.FILLING, Stage.PROVING):
-        waiting = _find_incomplete(placement.joining, file.epoch, owners, nodes)
+        arriving = placement.arriving
+        if file.stage is Stage.PROVING and (dead := arriving.intersection(gone)):
+            return Step(waiting=f"device {min(dead)} is silent, and {REPLACEMENT_ADVICE}")
+        waiting = _find_incomplete(arriving, file.epoch, owners, nodes)
     elif file.stage is Stage.EMPTYING:
         waiting = _find_unreturned(rings, owners, nodes, gone)
     if waiting:

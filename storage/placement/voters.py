@@ -185,6 +185,11 @@ class Placement:
         return {one for ring in rings for one in ring.joining}
 
     @property
+    def arriving(self) -> set[int]:
+        """Those of `joining` that still need a proof; see `arrivals_of_objects`."""
+        return {one for table in self.arrivals_of_all() for some in set(table) for one in some}
+
+    @property
     def way(self) -> Way:
         """The size of the whole change: the most voters that join, and leave, any one partition."""
         rings = (self._accounts, self._containers, *self._objects.values())

@@ -15,6 +15,7 @@ from storage.fleet.proof import prove_whole
 from storage.fleet.removal import cancel_change, plan_removal
 from storage.model.errors import StoreError
 from storage.model.timestamp import ClockDriftError
+from storage.node.change import REPLACEMENT_ADVICE
 from storage.node.running import Running
 from storage.placement.rings_file import Stage
 from storage.simulation.cluster import HOUR_S, Cluster
@@ -169,6 +170,7 @@ class Operators:
             self._plan()
             if cluster.newest.file.queue and self._obstacles(["queue_obstacle"]):
                 await self._try("cancel", cancel_change)
+            self._bring_back_needed()
             files = [rings.file for rings in self._cluster.rings()]
             down, returned = cluster.down, cluster.newest.out.intersection(cluster.devices)
             is_still = len({file.epoch for file in files}) == 1 and not files[0].is_busy
@@ -182,6 +184,17 @@ class Operators:
             f"the rings do not come to rest: {stages}; to be marked out: {sorted(down)}, "
             f"to be taken back: {sorted(returned)}; {self._obstacles()}"
         )
+
+    def _bring_back_needed(self) -> None:
+        """Follow the advice of a change that can neither end nor step back without a device."""
+        cluster = self._cluster
+        if cluster.newest.file.joined <= 1:
+            return  # it must step back by itself
+        for number in sorted(cluster.placement.arriving.intersection(cluster.lost)):
+            if any(REPLACEMENT_ADVICE in str(reason) for reason in self._obstacles()):
+                cluster.faults.note("operator", f"bring back {number}")
+                cluster.abandoned.discard(number)
+                cluster.machine_of(number).revive(number)
 
     def _obstacles(self, keys: Sequence[str] = ("rings_wait", "repair")) -> list[object]:
         """Return what the keepers say that they are waiting for."""
