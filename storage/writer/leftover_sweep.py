@@ -16,6 +16,7 @@ from atoll.world import DiskError, FileTooLargeError, World, read_file, wall_ms
 from storage.device.scan_gate import ScanGate
 from storage.model.index import Index
 from storage.writer.leftovers import FOLDERS, Leftovers
+from storage.writer.service import DiskService
 
 FILE_NAME = "leftovers.json"
 FOLDERS_PER_ROUND = 8
@@ -58,9 +59,13 @@ class LeftoverSweep:
         self._pass = self._load()
         self._names: list[bytes] = []
 
-    def run_once(self) -> None:
+    async def run_once(self, service: DiskService) -> None:
+        """Remove the leftovers whose wait has ended, and look for more."""
+        await self._leftovers.collect_due(service, FILES_PER_ROUND)
+        await self._world.threads.run(self._search)
+
+    def _search(self) -> None:
         """Continue the current pass, or start one if it is due. Blocks."""
-        self._leftovers.collect_due(FILES_PER_ROUND)
         if self._pass.folder >= FOLDERS and not self._start():
             return
         first, allowance = self._pass.folder, FILES_PER_ROUND

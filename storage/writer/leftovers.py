@@ -1,7 +1,7 @@
 """Removes payload files that a crash left behind, and that no record and no fragment names.
 
 A file is removed if its write id is older than any request can be, and a second check after a wait
-still finds no reference. Only the disk process does this, in the same thread that stores records.
+still finds no reference. Only the disk process does this, and it commits nothing meanwhile.
 So no record for the file can appear between that check and the removal, which the collector of
 `storage.proxy.garbage` could not ensure. A later record is refused, and is not acknowledged here.
 """
@@ -9,6 +9,7 @@ So no record for the file can appear between that check and the removal, which t
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from functools import partial
 
 from atoll.branch import Branch
 from atoll.world import DiskError, World, wall_ms
@@ -21,6 +22,7 @@ from storage.model.timestamp import TIMESTAMP_SIZE_BYTES, milliseconds
 from storage.model.trash import read_entry
 from storage.model.versions import find_write
 from storage.model.waiting_list import WAITS_PER_AGE, WaitingList
+from storage.writer.service import DiskService
 
 FOLDERS = 256
 _SWEPT = Branch("payload: a file that no record names was removed")
@@ -76,9 +78,13 @@ class Leftovers:
         for name in filter(self._is_orphan, names):
             self._waiting.add(name.hex(), name)
 
-    def collect_due(self, count_max: int) -> int:
-        """Remove files that are still orphans after their wait; return how many. Blocks."""
-        return self._collect(self._waiting.take_due(count_max).values())
+    async def collect_due(self, service: DiskService, count_max: int) -> None:
+        """Remove files that are still orphans after their wait.
+
+        Commits pause for one file at a time. On cancel: the next full pass finds the others.
+        """
+        for name in self._waiting.take_due(count_max).values():
+            await service.between_batches(partial(self._collect, [name]))
 
     def _collect(self, names: Iterable[bytes]) -> int:
         before = self.removed

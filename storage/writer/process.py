@@ -225,7 +225,7 @@ async def _serve(
             nursery.start_soon(follow_held, world.disk, data.volumes, context.index, writer.hold)
             nursery.start_soon(upkeep.run)
             nursery.start_soon(trash.run)
-            nursery.start_soon(_keep_house, writer, index, sweep, context)
+            nursery.start_soon(_keep_house, writer, service, index, sweep, context)
             if FileFeature.UNNAMED_FILES in missing:
                 nursery.start_soon(world.threads.run, _delete_unfinished, folder)
             if index_space is not None:
@@ -330,7 +330,7 @@ def _record_commits(folder: DeviceFolder, index: Index, device_id: str) -> None:
 
 
 async def _keep_house(
-    writer: Writer, index: Index, sweep: LeftoverSweep, context: RoleContext
+    writer: Writer, service: DiskService, index: Index, sweep: LeftoverSweep, context: RoleContext
 ) -> None:
     threads = context.world.threads
     # In one go the disk gives the index far sooner than page by page, as readers would ask for it.
@@ -339,5 +339,5 @@ async def _keep_house(
     while True:
         await threads.run(writer.restore_reserve)
         index.reader_check()
-        await threads.run(sweep.run_once)
+        await sweep.run_once(service)
         await rest(HOUSEKEEPING_INTERVAL_S)

@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import random
 from collections.abc import Iterator
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import pytest
+import trio
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from atoll.world import DiskError, World
 from atoll.world.simulated import EPOCH_NS, MemoryDisk, SimulatedClock, simulated_world
+from atoll.world.threads import TrioThreads
 from storage.device.memory_index import MemoryIndex
 from storage.device.payload import PayloadFolder
 from storage.model.checksum import unpack
@@ -21,6 +25,7 @@ from storage.model.object import Location, ObjectRecord, Where, object_prefix
 from storage.model.versions import decode_entry
 from storage.writer import leftover_sweep
 from storage.writer.leftovers import Leftovers
+from storage.writer.service import DiskService
 from storage.writer.writer import Writer
 from tests.storage.storage_samples import EPOCH_MS, Samples, at
 
@@ -215,13 +220,13 @@ def test_a_disk_that_fails_leaves_all_as_it_is(where: str) -> None:
     assert path in bench.disk.files
 
 
-def test_a_file_is_read_once_per_interval_also_across_restarts(monkeypatch) -> None:
+async def test_a_file_is_read_once_per_interval_also_across_restarts(autojump_clock, monkeypatch):
     monkeypatch.setattr(leftover_sweep, "FILES_PER_ROUND", 2)
     bench, interval_s = Bench(), 100 * AGE_S_MIN
     groups, paths = zip(*map(bench.publish, "abcde"), strict=True)
     bench.apply(*groups[1:])
 
-    def opened_at(age_s):
+    async def opened_at(age_s):
         bench.later(age_s)
         sweep = leftover_sweep.LeftoverSweep(
             bench.world, ROOT, bench.index, bench.leftovers, interval_s
@@ -229,26 +234,49 @@ def test_a_file_is_read_once_per_interval_also_across_restarts(monkeypatch) -> N
         steps = []
         bench.disk.before = lambda *step: steps.append(step)
         for _ in range(100):
-            sweep.run_once()
+            await sweep.run_once(DiskService(bench.writer, bench.world))
         opened = tuple(path for operation, path in steps if operation == "open")
         bench.world.clock.skipped_s += 600
-        sweep.run_once()
+        await sweep.run_once(DiskService(bench.writer, bench.world))
         return opened
 
-    assert opened_at(AGE_S_MIN / 2) == ()
-    assert opened_at(2 * AGE_S_MIN) == paths
-    assert opened_at(3 * AGE_S_MIN) == ()
-    assert opened_at(2 * interval_s) == paths[1:]
+    assert await opened_at(AGE_S_MIN / 2) == ()
+    assert await opened_at(2 * AGE_S_MIN) == paths
+    assert await opened_at(3 * AGE_S_MIN) == ()
+    assert await opened_at(2 * interval_s) == paths[1:]
 
 
-def test_a_record_that_arrives_during_the_wait_keeps_its_file() -> None:
+async def test_a_record_that_arrives_during_the_wait_keeps_its_file() -> None:
     bench = Bench()
     (group, named), (_, orphan) = bench.publish("a"), bench.publish("b")
     sweep = leftover_sweep.LeftoverSweep(bench.world, ROOT, bench.index, bench.leftovers, 1e9)
     for _ in range(40):
-        sweep.run_once()
+        await sweep.run_once(DiskService(bench.writer, bench.world))
     bench.apply(group)
     assert orphan in bench.disk.files
     bench.world.clock.skipped_s += 600
-    sweep.run_once()
+    await sweep.run_once(DiskService(bench.writer, bench.world))
     assert (named in bench.disk.files, orphan in bench.disk.files) == (True, False)
+
+
+async def test_a_record_that_arrives_during_the_removal_is_refused() -> None:
+    bench = Bench()
+    group, path = bench.publish("a")
+    world, outcomes = replace(bench.world, threads=TrioThreads()), []
+    service, token = DiskService(bench.writer, world), trio.lowlevel.current_trio_token()
+
+    async def commit():
+        outcomes.extend(*await service.between_batches(partial(bench.writer.apply, [group])))
+
+    def remove_slowly(name):
+        token.run_sync_soon(nursery.start_soon, commit)
+        trio.from_thread.run(trio.sleep, 0.1, trio_token=token)
+        bench.payloads.remove(name)
+
+    leftovers = Leftovers(bench.index, bench.payloads, world, AGE_S_MIN, remove_slowly)
+    leftovers.collect_later([bytes.fromhex(path.name)])
+    world.clock.skipped_s += 600
+    async with trio.open_nursery() as nursery:
+        await leftovers.collect_due(service, 1)
+    assert path not in bench.disk.files
+    assert outcomes[0].status
