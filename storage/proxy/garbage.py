@@ -83,7 +83,7 @@ class ListedObject(NamedTuple):
 
 
 class EmptyContainer(NamedTuple):
-    """An empty container. A later one of the same name is spared."""
+    """An empty container. It is spared if it has changed, or was created again."""
 
     record: ContainerRecord
 
@@ -173,7 +173,7 @@ class Collector:
             if isinstance(item, EmptyContainer):
                 record = item.record
                 await engine.delete_container(
-                    record.account, record.name, record.is_same_generation
+                    record.account, record.name, partial(_is_unchanged, record)
                 )
             elif isinstance(item, HiddenObject):
                 condition = None if item.write_id is None else if_unchanged(item.write_id)
@@ -255,6 +255,11 @@ class OrphanCollector(Collector):
 
         await gather(collect, due, DUE_AT_ONCE)
         return counts
+
+
+def _is_unchanged(seen: ContainerRecord, current: ContainerRecord, /) -> bool:
+    # Creating a container that still exists keeps its generation.
+    return seen.is_same_generation(current) and seen.changed == current.changed
 
 
 def _must_be_listed(listed: Timestamp, record: ObjectRecord | None, /) -> None:

@@ -58,6 +58,15 @@ async def test_a_slow_reaper_spares_what_a_new_account_stores(autojump_clock, en
     assert await env.get("o") == b"new"
 
 
+async def test_a_slow_reaper_spares_an_empty_container_that_was_created_again(autojump_clock, env):
+    await env.store.delete_account(ACCOUNT)
+    await trio.sleep(1)
+    reaper = partial(reap, env.store, [env.memory.devices[0].index])
+    async with paused(reaper, env.store, "delete_container"):
+        await env.store.create_container(ACCOUNT, CONTAINER, {})
+    assert await env.store.container(ACCOUNT, CONTAINER)
+
+
 async def test_a_slow_transition_does_not_point_to_a_swept_tier_object(autojump_clock, env):
     record, transitions = await env.put("o", b"data"), env.store.transitions
 
