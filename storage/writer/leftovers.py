@@ -1,9 +1,11 @@
 """Removes payload files that a crash left behind, and that no record and no fragment names.
 
-A file is removed if its write id is older than any request can be, and a second check after a wait
-still finds no reference. Only the disk process does this, and it commits nothing meanwhile.
-So no record for the file can appear between that check and the removal, which the collector of
-`storage.proxy.garbage` could not ensure. A later record is refused, and is not acknowledged here.
+A file goes to the trash if its write id is older than any request can be, and a second check after
+a wait still finds no reference. The trash checks again before it destroys the file.
+
+Without a trash, the file is deleted at once. So the disk process commits nothing between the second
+check and the deletion, which the collector of `storage.proxy.garbage` could not ensure. It refuses
+a record whose file is gone.
 """
 
 from __future__ import annotations
