@@ -9,7 +9,7 @@ import trio
 from atoll.errors import OperatorError
 from storage.fleet.preview import ask_reports
 from storage.fleet.progress import Narrator, reported_progress
-from storage.node.change import is_cancelled, is_partly_removed, next_step
+from storage.node.change import REPLACEMENT_ADVICE, is_cancelled, is_partly_removed, next_step
 from storage.node.report import facts_of_all, keeper_status, roster_of
 from storage.node.running import Running
 from storage.placement.rings_file import RingsFile, Stage
@@ -50,8 +50,11 @@ async def follow_change(
         if rings.file.stage is Stage.REST and not rings.is_unfinished:
             return
         reports = await ask_reports(running)
-        step = next_step(rings, node.placement, facts_of_all(reports))
-        waiting = " ".join(map(roster_of(reports).name, step.waiting.split()))
+        reason = next_step(rings, node.placement, facts_of_all(reports)).waiting
+        # Only the leader knows for how long a device has been silent.
+        reasons = (keeper_status(report).get("rings_wait", "") for report in reports.values())
+        reason = next((one for one in reasons if REPLACEMENT_ADVICE in one), reason)
+        waiting = " ".join(map(roster_of(reports).name, reason.split()))
         stage, progress = rings.file.stage.name.lower(), reported_progress(reports.values())
         for line in narrator.lines(clock.monotonic_s(), stage, waiting, progress):
             tell(line)

@@ -22,8 +22,8 @@ overlap. Majorities of stages further apart may not. So the next step is taken o
 of the voters of every partition, and every reachable node, has left the step before the last. An
 unreachable node learns that it is behind when its first request is refused.
 
-Until a voter has left, a change can return to FILLING. There it can be cancelled, or superseded by
-another (`storage.node.planning`). docs/design/consistency.md has the argument.
+Until its first proof has ended, a change can return to FILLING. There it can be cancelled, or
+superseded by another (`storage.node.planning`). docs/design/consistency.md has the argument.
 """
 
 from __future__ import annotations
@@ -40,6 +40,8 @@ from storage.placement.voters import Placement, Way
 from storage.proxy.agreement.quorum import majority
 
 REPLACEMENT_ADVICE = "the change cannot end without it; bring it back, or replace its disk"
+_BEFORE_PROOF = (Stage.JOINING, Stage.FENCED, Stage.PROVING)
+"""The stages in which a newcomer has a vote, but may still lack acknowledged writes."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -98,15 +100,14 @@ def next_step(
         return Step()  # newer rings arrived while the caller fetched the reports
     if placement.joining.intersection(gone) and (back := step_back(file)):
         return Step(back)  # a dead newcomer must not count towards the size of majorities
+    if file.stage in _BEFORE_PROOF and (dead := placement.arriving.intersection(gone)):
+        return Step(waiting=f"device {min(dead)} is silent, and {REPLACEMENT_ADVICE}")
     waiting = find_late(rings, placement, nodes)
     if waiting:
         return Step(waiting=waiting)
     owners = owners_of(rings)
     if file.stage in (Stage.FILLING, Stage.PROVING):
-        arriving = placement.arriving
-        if file.stage is Stage.PROVING and (dead := arriving.intersection(gone)):
-            return Step(waiting=f"device {min(dead)} is silent, and {REPLACEMENT_ADVICE}")
-        waiting = _find_incomplete(arriving, file.epoch, owners, nodes)
+        waiting = _find_incomplete(placement.arriving, file.epoch, owners, nodes)
     elif file.stage is Stage.EMPTYING:
         waiting = _find_unreturned(rings, owners, nodes, gone)
     if waiting:
@@ -122,7 +123,7 @@ def next_step(
 
 def step_back(file: RingsFile) -> RingsFile | None:
     """Return rings in which the newcomers have no vote again; None if that is not possible."""
-    if file.stage not in (Stage.JOINING, Stage.FENCED, Stage.PROVING) or file.joined != 1:
+    if file.stage not in _BEFORE_PROOF or file.joined != 1:
         return None
     return replace(file, epoch=file.epoch + 1, stage=Stage.FILLING, joined=0)
 

@@ -1,14 +1,16 @@
 """A new voter dies after an old one has left, so that the ring change cannot step back."""
 
 import pytest
+import trio
 
 from atoll.world.simulated import simulated_world
-from storage.node.change import next_step
+from storage.fleet.change_watch import follow_change
+from storage.node.change import REPLACEMENT_ADVICE, next_step
 from storage.placement.rings_file import Stage
 from storage.simulation import machine
 from storage.simulation.cluster import Shape
 from storage.simulation.operators import Operators, _add
-from tests.storage.fleet.fleet_samples import first_rings
+from tests.storage.fleet.fleet_samples import address, first_rings
 from tests.storage.fleet.test_change import standing
 from tests.storage.fleet.test_healer import play
 from tests.storage.fleet.test_healing import arrivals, out, plan, step, steps
@@ -41,7 +43,18 @@ def test_an_unproven_device_is_waited_for_and_the_remedy_is_named():
         assert (early.next, late.next) == (None, None)
         assert "replace" not in early.waiting
         assert f"device {number} " in late.waiting
-        assert "bring it back, or replace its disk" in late.waiting
+        assert REPLACEMENT_ADVICE in late.waiting
+        nodes |= dict.fromkeys(map(address, (0, 1, number)))  # no majority is left either
+        assert next_step(rings, rings.placement(), nodes, {0, 1, number}) == late
+
+
+async def follow_until_advised(running):
+    with trio.fail_after(100), trio.CancelScope() as scope:
+        file = running.node.follower.rings.file
+        await follow_change(
+            running, file, lambda line: REPLACEMENT_ADVICE in line and scope.cancel()
+        )
+    assert scope.cancelled_caught
 
 
 @pytest.mark.slow
@@ -62,7 +75,7 @@ def test_each_remedy_ends_the_change(monkeypatch, is_replaced):
         host = cluster.machine_of(dead)
         host.lose(dead)
         if is_replaced:
-            await scene.until(lambda: scene.rings.file.stage is Stage.PROVING)
+            await scene.worker.command(follow_until_advised)
             host.revive(dead)
             host.cut_power(1)
             host.empty(dead)
