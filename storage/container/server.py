@@ -143,7 +143,17 @@ def put_row(txn: Transaction, ask: PutRow) -> Decision:
     is_mistaken = is_account and held is not None and txn.is_future(held.timestamp)
     if held is not None and held.timestamp >= ask.row.timestamp and not is_mistaken:
         return Decision(Outcome(Status.ACCEPTED, held.timestamp))
-    return Decision(ACCEPTED, lambda: _store_row(txn, ask, owner, name, held))
+    row_changes = txn.row_changes
+
+    def effect() -> None:
+        # An earlier mutation of the group may have changed the row. Most groups have only one row.
+        current = (
+            held if txn.row_changes == row_changes else read_row(txn.batch, ask.owner_id, name)
+        )
+        if current is None or current == held or current.timestamp < ask.row.timestamp:
+            _store_row(txn, ask, owner, name, current)
+
+    return Decision(ACCEPTED, effect)
 
 
 def _is_outdated(owner: ContainerRecord, judged: bytes) -> bool:
@@ -193,8 +203,7 @@ def withdraw_row(txn: Transaction, ask: WithdrawRow) -> Decision:
 
     def effect() -> None:
         owner = _owner(txn, ask.owner_hash)
-        _replace_row(txn, owner, ask.owner_hash, ask.owner_id, name, held, None)
-        remove_row(txn.batch, ask.owner_id, name)
+        _remove_row(txn, ask, held)
         if isinstance(owner, ContainerRecord) and ask.owner_id in (owner.id, versions_id(owner.id)):
             owe_report(txn, owner, ask.account_hash, ask.owner_hash, ask.timestamp)
 
@@ -207,13 +216,15 @@ def forget_row(txn: Transaction, ask: ForgetRow) -> Decision:
     held = read_row(txn.batch, ask.owner_id, name)
     if held is None or not held.deleted or held.timestamp != ask.timestamp:
         return Decision(Outcome(Status.MISSING))
+    return Decision(ACCEPTED, lambda: _remove_row(txn, ask, held))
 
-    def effect() -> None:
-        owner = _owner(txn, ask.owner_hash)
-        _replace_row(txn, owner, ask.owner_hash, ask.owner_id, name, held, None)
-        remove_row(txn.batch, ask.owner_id, name)
 
-    return Decision(ACCEPTED, effect)
+def _remove_row(txn: Transaction, request: WithdrawRow | ForgetRow, row: Row) -> None:
+    """Remove a row, unless an earlier mutation of the group has changed it."""
+    owner_hash, owner_id, name = request.owner_hash, request.owner_id, request.name.encode()
+    if read_row(txn.batch, owner_id, name) == row:
+        _replace_row(txn, _owner(txn, owner_hash), owner_hash, owner_id, name, row, None)
+        remove_row(txn.batch, owner_id, name)
 
 
 def drop(txn: Transaction, ask: DropCollection) -> Decision:
@@ -272,6 +283,7 @@ def _replace_row(
     row: Row | None,
 ) -> None:
     """Update the counters for a row that replaces another one."""
+    txn.row_changes += 1
     after = txn.counters(owner_id).replace(name, held, row)
     recount(txn, owner, owner_hash, owner_id, after)
 

@@ -57,7 +57,8 @@ class Decision(NamedTuple):
 
     Attributes:
         outcome: the answer.
-        effect: does the writes. It runs only if every mutation of the group was accepted.
+        effect: does the writes. It runs only if every mutation of the group was accepted. It
+            runs after the group's earlier effects, which may have changed what the decision read.
     """
 
     outcome: Outcome
@@ -83,6 +84,7 @@ class Transaction:
         folders: payload folders to sync before the commit.
         retired: by the names of payload files, what to do with each once the commit is durable.
         has_shards: whether it stores a record that programs without sharding would misread.
+        row_changes: how often single listing rows have changed so far.
     """
 
     def __init__(
@@ -107,6 +109,7 @@ class Transaction:
         self.folders: set[Path] = set()
         self.retired: dict[bytes, Callable[[bytes], None]] = {}
         self.has_shards = False
+        self.row_changes = 0
         self._counters: dict[bytes, Counters] = {}
         self._sums: dict[bytes, Sum] = {}
         self._subrange_cursors: dict[bytes, bytes] = {}
