@@ -62,9 +62,10 @@ class TrashReview:
             self._next_pass_s = now_s + self._pass_interval_s
             self._rechecked = dict.fromkeys(self._replicas, 0)
         for replica in self._replicas:
-            await self._check_page(replica, self._checked)
-            if replica in self._rechecked and not await self._check_page(replica, self._rechecked):
-                del self._rechecked[replica]
+            await self._check_page(replica, self._checked, set())
+            cursors = self._rechecked
+            if replica in cursors and not await self._check_page(replica, cursors, set()):
+                del cursors[replica]
         if self._restored:
             self._next_pass_s = now_s  # see `DEPTH_MAX`
         return self._restored
@@ -75,14 +76,22 @@ class TrashReview:
         for _ in range(DEPTH_MAX):
             restored, cursors = self._restored, dict.fromkeys(self._replicas, 0)
             for replica in self._replicas:
-                while await self._check_page(replica, cursors):
+                names: set[bytes] = set()
+                while await self._check_page(replica, cursors, names):
                     pass
             if self._restored == restored:
                 break
         return self._restored
 
-    async def _check_page(self, replica: Replica, cursors: dict[Replica, int]) -> bool:
-        """Return whether there were any entries."""
+    async def _check_page(
+        self, replica: Replica, cursors: dict[Replica, int], restored: set[bytes]
+    ) -> bool:
+        """Return whether more entries may follow.
+
+        Args:
+            restored: collects the names of the restored entries. If one appears again, all that
+                were in the trash at the start have been checked, and the pass might never end.
+        """
         if not self._store.features.is_active(TRASH):
             return False
         try:
@@ -91,10 +100,15 @@ class TrashReview:
             self.failures[replica.number] = str(error)
             return False
         for entry in entries:
+            if entry.name in restored:
+                self.failures[replica.number] = "a restored object was deleted again"
+                return False
             cursors[replica] = entry.sequence  # first, so that no entry can block the others
             try:
                 with self._epochs.request():
-                    self._restored += await self._store.trash.review(entry)
+                    if await self._store.trash.review(entry):
+                        self._restored += 1
+                        restored.add(entry.name)
             except StoreError as error:
                 self.failures[replica.number] = str(error)
                 self._next_pass_s = min(self._next_pass_s, self._clock.monotonic_s() + RETRY_S)

@@ -452,12 +452,18 @@ class TrashFragments(NamedTuple):
 
 
 class RestoreObject(NamedTuple):
-    """Store a record whose payload is in the trash; `is_listed` if it may have a version row."""
+    """Store a record whose payload is in the trash.
+
+    Attributes:
+        is_listed: whether it may have a version row.
+        is_restored_elsewhere: whether to remove its inferred tombstone even without a usable copy.
+    """
 
     policy: int
     name_hash: bytes
     record: ObjectRecord
     is_listed: bool = False
+    is_restored_elsewhere: bool = False
 
 
 class RestoreFragment(NamedTuple):

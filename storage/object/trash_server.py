@@ -33,36 +33,39 @@ def restore_object(txn: Transaction, ask: RestoreObject) -> Decision:
     """Store a record again as a repair would, so that it replaces nothing newer."""
     prefix, record = object_prefix(ask.policy, ask.name_hash), ask.record
     held = find_version(txn.batch, prefix, record.version_id)
+    put = _read_copy(txn, prefix, ask)
     if held is None or record.is_null or not is_trashed_by(record, held):
-        return _put_back(txn, prefix, ask)
+        return _MISSING if put is None else _counted(txn, server.put(txn, put))
+    if put is None and not ask.is_restored_elsewhere:
+        return _MISSING  # a later attempt needs the tombstone, as evidence of the wrong deletion
 
     # The tombstone of a version with its own id outranks that version at any timestamp.
     def effect() -> None:
         take_away(txn, prefix, held)
-        if put_back := _put_back(txn, prefix, ask).effect:
-            put_back()
+        if put is not None and (store := _counted(txn, server.put(txn, put)).effect):
+            store()
 
     return Decision(ACCEPTED, effect)
 
 
-def _put_back(txn: Transaction, prefix: bytes, ask: RestoreObject) -> Decision:
+def _read_copy(txn: Transaction, prefix: bytes, ask: RestoreObject) -> PutObject | None:
+    """Return the mutation that stores the trash's copy; None if that is missing or unreadable."""
     entry = read_entry(txn.batch, ask.record.payload_id)
     if entry is None or entry.record is None or entry.prefix != prefix:
-        return _MISSING
-    record = ask.record._replace(location=entry.record.location)
+        return None
+    where, checksum = location = entry.record.location
     payload: bytes | None = b""
-    if record.location.where == Where.INLINE:
+    if where == Where.INLINE:
         try:
             payload = read_inline(PackedSnapshot(txn.batch, txn.payloads), entry.name)
-        except DiskError:
-            payload = None
-    if payload is None:
-        return _MISSING
-    null_id = b"" if ask.is_listed else None
-    put = PutObject(
+        except (DamagedError, DiskError):
+            return None
+    if payload is None or (where == Where.FILE and not txn.has_payload(entry.name, checksum)):
+        return None
+    record, null_id = ask.record._replace(location=location), b"" if ask.is_listed else None
+    return PutObject(
         ask.policy, ask.name_hash, record, payload, null_id=null_id, authority=Authority.MAJORITY
     )
-    return _counted(txn, server.put(txn, put))
 
 
 def restore_fragment(txn: Transaction, ask: RestoreFragment) -> Decision:

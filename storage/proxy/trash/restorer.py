@@ -123,20 +123,20 @@ class Restorer:
         return True
 
     async def _put_back(self, name: Name, restore: RestoreObject) -> list[int]:
-        """Bring a record back to its voters; return the devices whose trash had it."""
+        """Bring a record back to its voters; return the devices that restored their copy."""
         record = restore.record
         found = await self._search_write(record.payload_id)
         await self._send(_fragment_groups(found))
         copies = {n: one.record for n, some in found.items() for one in some if one.record}
         names = record.account, record.container, record.container_id, record.name
         note = OweRow(owed_row_key(name.prefix, record.changed), *names, record.created)
-        # A voter without a copy may still have the tombstone, which this removes.
-        devices = sorted({*copies, *name.voters}) if copies else []
-        accepted = await self._send([(device, [restore, note]) for device in devices])
-        holders = [device for device in accepted if device in copies]
+        holders = await self._send([(device, [restore, note]) for device in sorted(copies)])
         if holders:
             copy = record._replace(location=copies[holders[0]].location)
             lacking = [device for device in name.voters if device not in holders]
+            clear = restore._replace(is_restored_elsewhere=True)
+            with suppress(UnavailableError):  # a tombstone that stays causes another restore
+                await self._send([(device, [clear, note]) for device in lacking])
             await gather(partial(self._copy, name, copy, holders[0]), lacking)
         return holders
 
