@@ -152,7 +152,7 @@ def test_third_party_imports_are_declared() -> None:
     extras = [one for name, one in project["optional-dependencies"].items() if name != "test"]
     needs = " ".join([*project["dependencies"], *itertools.chain(*extras)])
     declared = {name.replace("-", "_") for name in re.findall(r"(?:^| )([\w.-]+)", needs)}
-    known = {*sys.stdlib_module_names, "compression", *LAYERS, *declared, "setuptools"}
+    known = {*sys.stdlib_module_names, "compression", "backports", *LAYERS, *declared, "setuptools"}
     known |= {"libvirt", "libvirt_qemu"}  # of libvirt-python, which only long tests install
     known |= {"pyVim", "pyVmomi"}  # of pyvmomi, likewise
     known |= {
