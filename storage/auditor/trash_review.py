@@ -89,8 +89,8 @@ class TrashReview:
         """Return whether more entries may follow.
 
         Args:
-            restored: collects the names of the restored entries. If one appears again, all that
-                were in the trash at the start have been checked, and the pass might never end.
+            restored: collects the names of the restored entries. If one is restored twice, all
+                that were in the trash at the start have been checked, and the pass might never end.
         """
         if not self._store.features.is_active(TRASH):
             return False
@@ -100,15 +100,16 @@ class TrashReview:
             self.failures[replica.number] = str(error)
             return False
         for entry in entries:
-            if entry.name in restored:
-                self.failures[replica.number] = "a restored object was deleted again"
-                return False
             cursors[replica] = entry.sequence  # first, so that no entry can block the others
             try:
                 with self._epochs.request():
-                    if await self._store.trash.review(entry):
-                        self._restored += 1
-                        restored.add(entry.name)
+                    is_restored = await self._store.trash.review(entry)
+                if is_restored and entry.name in restored:
+                    self.failures[replica.number] = "a restored object was deleted again"
+                    return False
+                if is_restored:
+                    self._restored += 1
+                    restored.add(entry.name)
             except StoreError as error:
                 self.failures[replica.number] = str(error)
                 self._next_pass_s = min(self._next_pass_s, self._clock.monotonic_s() + RETRY_S)

@@ -140,6 +140,15 @@ async def test_a_review_ends_although_voters_keep_the_tombstone(
     assert await bucket.get("o") == SMALL
 
 
+async def test_a_restore_from_the_old_policy_is_no_failure(autojump_clock, bucket):
+    await bucket.put("o", DATA)
+    await bucket.trash()
+    await bucket.move("one")
+    reviewer = bucket.reviewer()
+    assert await reviewer.run_whole()
+    assert (await bucket.get("o"), reviewer.failures) == (DATA, {})
+
+
 async def test_more_versions_than_fit_a_page_return(autojump_clock, bucket, monkeypatch):
     for module in ("storage.model.trash", "storage.proxy.trash.restorer"):
         monkeypatch.setattr(f"{module}.PAGE", 2)
