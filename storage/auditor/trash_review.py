@@ -13,6 +13,7 @@ from atoll.ticking import rest
 from storage.duties.duty import Duty, free_duty
 from storage.model.errors import StoreError
 from storage.model.features import TRASH
+from storage.model.trash import TrashEntry
 from storage.node.node import Node
 from storage.placement.epochs import Epochs
 from storage.proxy.store import Store
@@ -62,10 +63,9 @@ class TrashReview:
             self._next_pass_s = now_s + self._pass_interval_s
             self._rechecked = dict.fromkeys(self._replicas, 0)
         for replica in self._replicas:
-            await self._check_page(replica, self._checked, set())
-            cursors = self._rechecked
-            if replica in cursors and not await self._check_page(replica, cursors, set()):
-                del cursors[replica]
+            await self._check_page(replica, self._checked)
+            if replica in self._rechecked and not await self._check_page(replica, self._rechecked):
+                del self._rechecked[replica]
         if self._restored:
             self._next_pass_s = now_s  # see `DEPTH_MAX`
         return self._restored
@@ -73,43 +73,41 @@ class TrashReview:
     async def run_whole(self) -> int:
         """Check all entries; return the number of restores."""
         self._restored = 0
-        for _ in range(DEPTH_MAX):
-            restored, cursors = self._restored, dict.fromkeys(self._replicas, 0)
-            for replica in self._replicas:
-                names: set[bytes] = set()
-                while await self._check_page(replica, cursors, names):
-                    pass
-            if self._restored == restored:
+        for _ in range(DEPTH_MAX + 1):
+            restoring = [replica for replica in self._replicas if await self._check_all(replica)]
+            if not restoring:
                 break
+        for replica in restoring:
+            self.failures[replica.number] = "restored objects are deleted again"
         return self._restored
 
-    async def _check_page(
-        self, replica: Replica, cursors: dict[Replica, int], restored: set[bytes]
-    ) -> bool:
-        """Return whether more entries may follow.
+    async def _check_all(self, replica: Replica) -> bool:
+        """Check the entries that a device has now; return whether any was restored."""
+        # A restore may return its entry to the trash, so following new entries might never end.
+        last, restored, cursors = 0, self._restored, {replica: 0}
+        while entries := await self._read_page(replica, last):
+            last = entries[-1].sequence
+        while cursors[replica] < last and await self._check_page(replica, cursors):
+            pass
+        return self._restored > restored
 
-        Args:
-            restored: collects the names of the restored entries. If one is restored twice, all
-                that were in the trash at the start have been checked, and the pass might never end.
-        """
+    async def _read_page(self, replica: Replica, after: int) -> list[TrashEntry]:
         if not self._store.features.is_active(TRASH):
-            return False
+            return []
         try:
-            entries = await replica.read(reads.TRASH_PAGE, cursors[replica])
+            return await replica.read(reads.TRASH_PAGE, after)
         except ReplicaFailedError as error:
             self.failures[replica.number] = str(error)
-            return False
+            return []
+
+    async def _check_page(self, replica: Replica, cursors: dict[Replica, int]) -> bool:
+        """Return whether there were any entries."""
+        entries = await self._read_page(replica, cursors[replica])
         for entry in entries:
             cursors[replica] = entry.sequence  # first, so that no entry can block the others
             try:
                 with self._epochs.request():
-                    is_restored = await self._store.trash.review(entry)
-                if is_restored and entry.name in restored:
-                    self.failures[replica.number] = "a restored object was deleted again"
-                    return False
-                if is_restored:
-                    self._restored += 1
-                    restored.add(entry.name)
+                    self._restored += await self._store.trash.review(entry)
             except StoreError as error:
                 self.failures[replica.number] = str(error)
                 self._next_pass_s = min(self._next_pass_s, self._clock.monotonic_s() + RETRY_S)

@@ -149,6 +149,26 @@ async def test_a_restore_from_the_old_policy_is_no_failure(autojump_clock, bucke
     assert (await bucket.get("o"), reviewer.failures) == (DATA, {})
 
 
+async def test_a_review_ends_although_the_new_policy_is_full(autojump_clock, bucket, monkeypatch):
+    await bucket.put("o", DATA)
+    await bucket.trash()
+    await bucket.move("one")
+    (voter,) = (await bucket.where()).voters
+    writer = bucket.memory.devices[voter].writer
+    review, attempts = bucket.store.trash.review, count()
+
+    async def counted(entry):
+        assert next(attempts) < 200, reviewer.failures
+        return await review(entry)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(bucket.store.trash, "review", counted)
+        patch.setattr(writer, "_reserve_bytes", 1 << 60)
+        reviewer = bucket.reviewer()
+        await reviewer.run_whole()
+    assert reviewer.failures
+
+
 async def test_more_versions_than_fit_a_page_return(autojump_clock, bucket, monkeypatch):
     for module in ("storage.model.trash", "storage.proxy.trash.restorer"):
         monkeypatch.setattr(f"{module}.PAGE", 2)
