@@ -21,6 +21,8 @@ from storage.model.mutation import (
 )
 from storage.model.object import Location, Where, object_prefix, tombstone
 from storage.model.trash import (
+    TABLE,
+    TOTALS,
     TrashEntry,
     inferred,
     read_totals,
@@ -267,3 +269,37 @@ async def test_a_damaged_record_does_not_keep_other_entries_from_expiring(autoju
     await trio.sleep(AGE_S)
     device.tidy()
     assert (set(images(device.payloads)), device.totals().size_bytes) == ({stamp(1), stamp(2)}, 0)
+
+
+async def test_all_entries_expire_although_the_totals_were_damaged(autojump_clock):
+    device = TrashDevice()
+    device.store_and_trash(1)
+    with device.index.batch() as batch:
+        batch.put(TABLE, TOTALS, b"rot" * 9)
+    device.store_and_trash(2)
+    await trio.sleep(AGE_S)
+    device.tidy()
+    assert device.stored() == 0
+
+
+async def test_a_restore_of_a_record_that_is_in_use_changes_nothing():
+    device = TrashDevice("inline")
+    device.store_and_trash(1)
+    device.store(1)
+    assert device.restore(1)
+    assert (device.served(), device.totals().restored) == ([body(1)], 0)
+
+
+async def test_a_leftover_does_not_replace_the_entry_of_its_late_record(autojump_clock, nursery):
+    device = TrashDevice("inline")
+    writer, payloads = device.writer, device.payloads
+    upkeep = TrashUpkeep(payloads, writer, DiskService(writer, device.world), lambda: True)
+    description = {"place": object_prefix(0, (1).to_bytes(16)).hex()}
+    checksum, _ = payloads.create(stamp(1)).publish(description, body(1))
+    upkeep.discard_file(stamp(1))
+    late = put(1).record._replace(location=Location(Where.FILE, checksum))
+    assert device.accepts(PutObject(0, (1).to_bytes(16), late))
+    assert device.accepts(to_trash(delete(1)))
+    nursery.start_soon(upkeep.run)
+    await trio.sleep(5)
+    assert (device.restore(1), device.served()) == (True, [body(1)])

@@ -6,6 +6,7 @@ import pytest
 import trio
 
 from storage.model.mutation import Authority, DropFragments, PutObject, WithdrawObject
+from storage.proxy.erasure.repair import Finding
 from storage.replica import reads
 from tests.storage.proxy.erasure.erasure_env import coded, some_bytes
 from tests.storage.reconstructor.reconstruction import Keeper
@@ -129,3 +130,23 @@ async def test_a_damaged_fragment_of_a_lost_object_leaves_only_its_quarantined_f
         assert places(store, write.record) == {n: [write.own[n]] for n in (2, 3, 4)}
         payloads = store.memory.devices[write.leaving].payloads
         assert len(payloads.disk.entries(payloads.quarantine)) == 1
+
+
+@pytest.mark.parametrize("are_voters_away", [False, True])
+async def test_a_damaged_fragment_stays_unless_a_majority_shows_its_record(
+    autojump_clock, are_voters_away
+):
+    async with misplaced_write() as write:
+        store, write_id, source = write.store, write.record.write_id, write.replica(write.leaving)
+        store.rot(write.leaving, write_id, 5, 100)
+        for number in write.own[:2]:
+            await write.replica(number).take([DropFragments(*write.name, write_id)], 5)
+        await Keeper(store).sweep()
+        (fragment,) = await source.read(reads.FRAGMENTS, store.prefix("o"), write_id)
+        assert fragment.is_damaged
+        if are_voters_away:
+            pull(store, *write.own[:2])
+        else:
+            await write.withdraw(write.own[:2])
+        assert not await Keeper(store).repairs.relocate(fragment, source, Finding.LOST)
+        assert await source.read(reads.FRAGMENTS, store.prefix("o"), write_id) == [fragment]

@@ -229,3 +229,17 @@ async def test_a_container_stays_if_its_check_fails_unexpectedly(former, autojum
     items = await failed_items(former, lambda: forget(former, former.left))
     assert former.hasher("a", "c").hex() in items
     assert rows_on(former, former.left, former.container) == 1
+
+
+async def test_a_container_that_changes_after_the_comparison_stays(autojump_clock):
+    async def drop():
+        assert await forget(env, left) == 0
+
+    async with memory_store(devices=4, replicas=4) as env:
+        await fill(env)
+        container, left = await container_of(env), leave(env)
+        local, rows = env.devices[left].replica, rows_on(env, left, container)
+        async with paused(drop, local, "take"):
+            changed = container._replace(changed=env.clock.now())
+            await local.take([PutContainer(env.hasher("a"), env.hasher("a", "c"), changed)], 5)
+        assert rows_on(env, left, container) == rows > 0

@@ -11,6 +11,8 @@ from storage.model.object import NULL_VERSION
 from storage.model.sites import Subject, is_following
 from storage.sites.mirror import Failure, Mirror, PostponedError
 from storage.sites.stale_flags import StaleFlags
+from tests.distinct import distinct_bytes
+from tests.storage.pauses import paused
 from tests.storage.sites import test_standby
 from tests.storage.sites.test_standby import assert_equal
 from tests.storage.sites.two_sites import VERSIONED, two_sites
@@ -31,6 +33,18 @@ async def replicated_sites():
 def fail_only(site, failed):
     for number, device in site.s3.memory.devices.items():
         device.replica.failed = "it is away" if number == failed else None
+
+
+async def stall(*_arguments, **_options):
+    await trio.sleep_forever()
+
+
+def detach_mirror(standby, monkeypatch):
+    """Stall the keeper's own updates, and return its mirror."""
+    follower = standby.duty._follower
+    mirror = follower._mirror
+    monkeypatch.setattr(follower, "_mirror", AsyncMock(update=stall, recovery=mirror.recovery))
+    return mirror
 
 
 @asynccontextmanager
@@ -209,15 +223,10 @@ async def test_nothing_waits_for_the_deletion_of_a_bucket(sites, monkeypatch, au
         is_following.set(True)
         return (await mirror.update([subject], is_quick=is_quick))[subject]
 
-    async def stall(*_arguments, **_options):
-        await trio.sleep_forever()
-
     a, b = sites
     await a.put("key")
     await b.follow(a)
-    follower = b.duty._follower
-    mirror = follower._mirror
-    monkeypatch.setattr(follower, "_mirror", AsyncMock(update=stall, recovery=mirror.recovery))
+    mirror = detach_mirror(b, monkeypatch)
     await a.call("DeleteObject", "key")
     await a.call("DeleteBucket")
     first, second = (Subject(*BUCKET, name, NULL_VERSION) for name in ("first", "second"))
@@ -303,3 +312,40 @@ async def test_a_keeper_that_missed_a_demotion_leaves_buckets_read_only(sites, a
     await b.follow(a)
     await StaleFlags(b.site, b.indexes).run_once()
     assert (await b.store.container(*BUCKET)).is_read_only
+
+
+async def test_a_version_waits_if_its_bucket_was_just_created_again(
+    sites, monkeypatch, autojump_clock
+):
+    async def update():
+        is_following.set(True)
+        assert await mirror.update([subject], is_quick=False) == {subject: Failure(PostponedError)}
+
+    (a, b), subject, body = sites, Subject(*BUCKET, "key", NULL_VERSION), distinct_bytes(100)
+    await b.follow(a)
+    mirror = detach_mirror(b, monkeypatch)
+    await a.call("DeleteBucket")
+    async with paused(update, mirror, "_apply_deletion"):
+        await a.call("CreateBucket")
+        await a.put("key", body)
+    b.restart_keeper()
+    await assert_equal(a, b)
+    assert (await b.call("GetObject", "key"))["Body"].read() == body
+
+
+async def test_a_bucket_is_deleted_although_a_listed_version_has_just_gone(
+    sites, monkeypatch, autojump_clock
+):
+    async def update(*version):
+        is_following.set(True)
+        await mirror.update([Subject(*BUCKET, *version)], is_quick=False)
+
+    a, b = sites
+    await a.put("key")
+    await b.follow(a)
+    mirror = detach_mirror(b, monkeypatch)
+    await a.call("DeleteObject", "key")
+    await a.call("DeleteBucket")
+    async with paused(update, b.store, "trace_object"):
+        await update("key", NULL_VERSION)
+    assert await b.store.container(*BUCKET) is None

@@ -5,6 +5,8 @@ from __future__ import annotations
 import pytest
 
 from storage.s3.lifecycle.worker import Lifecycle
+from tests.distinct import distinct_bytes
+from tests.storage.pauses import paused
 from tests.storage.s3.bucket_steps import BUCKET, make_bucket
 from tests.storage.s3.lifecycle.lifecycle_steps import (
     keys_of,
@@ -84,3 +86,17 @@ async def test_a_rule_keeps_the_largest_allowed_number_of_versions(s3, tester, w
     await worker.run_once()
     listing = await tester.call("ListObjectVersions", Bucket=BUCKET)
     assert {version["VersionId"] for version in listing["Versions"]} == set(ids[-3:])
+
+
+async def test_a_version_stays_if_a_client_has_just_deleted_the_kept_one(s3, tester, worker):
+    await make_bucket(tester)
+    enabled, key = {"Status": "Enabled"}, {"Bucket": BUCKET, "Key": "a"}
+    await tester.call("PutBucketVersioning", Bucket=BUCKET, VersioningConfiguration=enabled)
+    expiration = {"NoncurrentDays": 1, "NewerNoncurrentVersions": 1}
+    await set_rules(tester, rule(NoncurrentVersionExpiration=expiration))
+    bodies = [distinct_bytes(100, n) for n in range(3)]
+    ids = [(await tester.call("PutObject", **key, Body=body))["VersionId"] for body in bodies]
+    pass_days(s3, 3)
+    async with paused(worker.run_once, worker, "_has_kept_versions"):
+        await tester.call("DeleteObject", **key, VersionId=ids[1])
+    assert (await tester.call("GetObject", **key, VersionId=ids[0]))["Body"].read() == bodies[0]

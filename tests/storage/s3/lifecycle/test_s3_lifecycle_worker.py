@@ -215,3 +215,16 @@ async def test_one_fast_clock_expires_nothing(s3: S3, tester: Client, worker: Li
     add_peer(s3.memory.store.time, s3.memory.world.clock)
     jump(s3.memory.world.clock, 5 * DAY_S)
     assert (await worker.run_once()) == LifecycleReport(versions=1, is_complete=True)
+
+
+async def test_old_uploads_are_aborted_beyond_a_page_of_new_ones(s3, tester, worker, monkeypatch):
+    monkeypatch.setattr("storage.s3.lifecycle.worker.PAGE", 2)
+    await make_bucket(tester)
+    await set_rules(tester, rule(AbortIncompleteMultipartUpload={"DaysAfterInitiation": 1}))
+    for keys in ("cccd", "ab"):
+        pass_days(s3, 3)
+        for key in keys:
+            await tester.call("CreateMultipartUpload", Bucket=BUCKET, Key=key)
+    await worker.run_once()
+    found = await tester.call("ListMultipartUploads", Bucket=BUCKET)
+    assert [upload["Key"] for upload in found["Uploads"]] == ["a", "b"]
