@@ -34,7 +34,13 @@ from storage.model.mutation import (
     Status,
     TrashFragments,
 )
-from storage.model.object import fragment_digest, held_key, object_prefix, write_digest
+from storage.model.object import (
+    PREFIX_SIZE_BYTES,
+    fragment_digest,
+    held_key,
+    object_prefix,
+    write_digest,
+)
 from storage.model.trash import TrashEntry, read_entry
 from storage.object.effects import remove_file
 
@@ -135,10 +141,14 @@ def mark_damaged(txn: Transaction, ask: MarkFragmentDamaged) -> Decision:
 
 
 def clear_debt(txn: Transaction, ask: ClearFragmentDebt) -> Decision:
-    """Remove a debt that was settled, unless it was noted again for a new reason."""
+    """Remove a debt that was settled, unless it was noted again or a damaged fragment is left."""
     value = txn.batch.get(DEBTS_TABLE, ask.key)
     if value is None or bytes(unpack(DEBTS_TABLE, ask.key, value)[0]) != ask.stamp:
         return Decision(Outcome(Status.MISSING))
+    # A damaged fragment is in no sum, so a sweep might never find it again.
+    prefix, write_id = ask.key[:PREFIX_SIZE_BYTES], ask.key[PREFIX_SIZE_BYTES:]
+    if any(fragment.is_damaged for fragment in read_fragments(txn.batch, prefix, write_id)):
+        return Decision(Outcome(Status.CONFLICT))
     return Decision(ACCEPTED, lambda: txn.delete(DEBTS_TABLE, ask.key))
 
 

@@ -26,7 +26,7 @@ from storage.duties.failures import isolate
 from storage.duties.progress import Progress
 from storage.duties.worker_pool import work_off
 from storage.model.fragments import Fragment, FragmentDebt
-from storage.model.mutation import ClearFragmentDebt
+from storage.model.mutation import ACCEPTED, ClearFragmentDebt
 from storage.model.object import POLICY_SIZE_BYTES, ObjectRecord
 from storage.model.policies import Policy
 from storage.model.sums import RANGES, entries_of
@@ -130,13 +130,14 @@ class Reconstructor:
         pages = [(number, await self._next_debts(number)) for number in self._replicas]
 
         async def settle(number: int, debt: FragmentDebt) -> None:
-            finding = await self._settle(debt)
+            # This device may be a handoff that neither the ring nor a record names.
+            finding = await self._settle(debt._replace(devices=(*debt.devices, number)))
             report.count(finding)
             if finding in _SETTLED:
                 clear = ClearFragmentDebt(debt.key, debt.stamp)
                 with suppress(DeviceUnavailableError, CommitUnknownError):  # the next round retries
-                    await self._replicas[number].commit([clear], COMMIT_DEADLINE_S)
-                    report.settled += 1
+                    (outcome,) = await self._replicas[number].commit([clear], COMMIT_DEADLINE_S)
+                    report.settled += outcome == ACCEPTED
 
         async def settle_page(page: tuple[int, list[FragmentDebt]]) -> None:
             await work_off(page[1], partial(settle, page[0]), REPAIRS_PER_DEVICE)
