@@ -193,7 +193,7 @@ def _label(operation: Operation) -> str | None:
 
 _Simplify = Callable[[Sequence[Operation]], Sequence[Operation]]
 _MODELS: dict[str, tuple[Hashable, Model, _Simplify]] = {
-    SPARE: ((False, None), container_model, list),
+    SPARE: ((False, None, False), container_model, list),
     VERSIONED: ((), versions_model, merge_unseen_versions),
 }
 """The models of special containers; all others hold plain objects."""

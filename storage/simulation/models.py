@@ -151,13 +151,17 @@ def find_unwritten(operations: Sequence[Operation]) -> str | None:
     return None
 
 
-def container_model(state: tuple[bool, str | None], operation: Operation) -> Hashable:
-    """The model of a container with one object: make, drop, put, delete and read."""
-    is_alive, held = state
+def container_model(state: tuple[bool, str | None, bool], operation: Operation) -> Hashable:
+    """The model of a container with one object: make, drop, put, delete and read.
+
+    Only a listed object prevents the container's deletion. A write can be read before it is listed,
+    so only its acknowledgement shows that it is.
+    """
+    is_alive, held, is_listed = state
     kind, result = operation.kind, operation.result
     is_known = result != UNKNOWN
     if kind == "make":
-        return True, held
+        return True, held, is_listed
     if not is_alive:
         return state if not is_known or result == NO_CONTAINER else IMPOSSIBLE
     if result == NO_CONTAINER:
@@ -165,13 +169,13 @@ def container_model(state: tuple[bool, str | None], operation: Operation) -> Has
     if kind == "drop":
         if result == NOT_EMPTY:
             return state  # a replica may have a row that comes from a write with unknown outcome
-        if is_known and held is not None:
-            return IMPOSSIBLE
-        return (False, None) if held is None else state
+        if is_listed:
+            return IMPOSSIBLE if is_known else state
+        return False, None, False
     if kind == "put":
-        return True, operation.argument.payload
+        return True, operation.argument.payload, is_listed or is_known
     if kind == "delete":  # the payload that was deleted, or None
-        return IMPOSSIBLE if is_known and result != held else (True, None)
+        return IMPOSSIBLE if is_known and result != held else (True, None, False)
     return state if result == held else IMPOSSIBLE
 
 

@@ -242,7 +242,7 @@ def test_versions_equal_brute_force(operations: list[Operation]) -> None:
     ],
 )
 def test_a_container_that_comes_and_goes(operations: list[Operation], expected: bool) -> None:
-    assert is_linearizable(operations, (False, None), container_model) is expected
+    assert is_linearizable(operations, (False, None, False), container_model) is expected
 
 
 @pytest.mark.parametrize(
