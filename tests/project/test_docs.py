@@ -132,7 +132,7 @@ def test_every_make_target_is_documented() -> None:
 def test_every_dependency_has_a_line() -> None:
     text = (ROOT / "docs/dev/dependencies.md").read_text(encoding="utf-8")
     listed = set(re.findall(r"^\| `([\w.-]+)`", text, re.MULTILINE))
-    project = (ROOT / "pyproject.toml").read_text()
+    project = (ROOT / "pyproject.toml").read_text().partition("[tool.pytest")[0]
     needed = set(
         re.findall(r'^    "([\w.-]+)(?:>=[\d.,<]+)?(?:;.*)?",(?:  #.*)?$', project, re.MULTILINE)
     )
@@ -141,7 +141,7 @@ def test_every_dependency_has_a_line() -> None:
 
 def test_every_dependency_is_pinned() -> None:
     pinned = re.findall(r"^([\w.-]+)==\S+$", (ROOT / "constraints.txt").read_text(), re.MULTILINE)
-    project = (ROOT / "pyproject.toml").read_text()
+    project = (ROOT / "pyproject.toml").read_text().partition("[tool.pytest")[0]
     needed = set(re.findall(r'^    "([\w.-]+)(?:>=[\d.,<]+)?",(?:  #.*)?$', project, re.MULTILINE))
     assert needed <= set(pinned)
 
