@@ -408,14 +408,11 @@ class Keeper:
         self._delivery = Delivery(
             self._world,
             {number: device.replica for number, device in self._node.devices.items()},
-            (
-                self._notifier.route,
-                Feed(self._node.store, request).route,
-                self._synchronizer.route,
-            ),
+            (self._notifier.route, Feed(self._node.store, request).route),
             self._count,
             age_s_max=settings.notification_age_s_max,
             backlog_max=settings.notification_backlog_max,
+            copying=[self._synchronizer.route],
             lasting=[self._rules.replicator.route],
             request=request,
             time=self._node.store.time,

@@ -4,6 +4,10 @@ An event is removed from the queues only when all of its tasks have been run or 
 keeper dies before that, its successor starts with the event again. So each task runs at least
 once, and in the order of the queue unless a keeper dies. Several devices hold the same event. It is
 delivered once, unless a device was away at that time: it still has the event when it returns.
+
+The first copy of an event can be read before a majority has its write. A task that copies the
+object then finds nothing new. So such tasks run again for a copy that arrives later: the last copy
+of an acknowledged write is stored only once reads find that write.
 """
 
 from __future__ import annotations
@@ -22,6 +26,7 @@ from atoll.log import get_logger
 from atoll.ticking import rest
 from atoll.together import together
 from atoll.world import World
+from storage.device.events import OwedEvent
 from storage.duties.failures import isolate
 from storage.model.event import Event
 from storage.model.mutation import ClearEvents
@@ -82,7 +87,8 @@ class Delivery:
         count: called with the name of an outcome and how often it occurred.
         age_s_max: older events are given up.
         backlog_max: limit for the tasks that wait in a lane; beyond it the oldest are given up.
-        lasting: further routers, which get every event, however long they fail.
+        copying: further routers, whose tasks copy the object's present state and may be repeated.
+        lasting: further routers of that kind, which get every event, however long they fail.
         request: registers work with the epoch of the rings. A running task registers its writes
             itself, so that a ring change does not wait for a slow destination.
         time: tells the age of an event; by default from this node's clock alone.
@@ -97,6 +103,7 @@ class Delivery:
         *,
         age_s_max: float,
         backlog_max: int,
+        copying: Sequence[Router] = (),
         lasting: Sequence[Router] = (),
         request: Callable[[], AbstractContextManager[None]] = nullcontext,
         time: ClusterTime | None = None,
@@ -104,7 +111,8 @@ class Delivery:
         self._time = time or ClusterTime(world.clock)
         self._clock = world.clock
         self._replicas = replicas
-        self._routers = (*routers, *lasting)
+        self._copying = (*copying, *lasting)
+        self._routers = (*routers, *self._copying)
         self._lasting = lasting
         self._request = request
         self._count = count
@@ -114,6 +122,8 @@ class Delivery:
         self._damaged: set[tuple[int, int]] = set()
         self._held: dict[_EventKey, _Held] = {}
         self._known: OrderedDict[_EventKey, None] = OrderedDict()
+        self._just_routed: set[_EventKey] = set()
+        """The events that were routed since the devices' queues were last read."""
         self._settled: dict[int, list[int]] = {number: [] for number in replicas}
         self._unrouted: OrderedDict[Key, OrderedDict[_EventKey, _Waiting]] = OrderedDict()
         self._lanes: dict[str, dict[int, _Track]] = {}
@@ -156,18 +166,8 @@ class Delivery:
         if sum(map(len, self._unrouted.values())) >= UNROUTED_MAX:
             return False  # further events wait on the devices
         is_more = False
-        for device, replica in self._replicas.items():
-            try:
-                # The first event of the next page keeps the lag known until that page is read.
-                page = await replica.read(reads.EVENTS, self._after[device], PAGE + 1)
-            except ReplicaFailedError:
-                self._intake.pop(device, None)
-                continue  # other devices hold the same events
-            for owed in page:
-                if owed.event is None:
-                    self._pass_over(device, owed.number)
-            sound = [(owed, owed.event) for owed in page if owed.event is not None]
-            intake = self._intake[device] = deque(event for _, event in sound)
+        for device, sound in (await self._read_pages()).items():
+            intake = self._intake[device]
             for batch in _batches(sound[:PAGE]):
                 routes = await self._route_ahead(
                     event for _, event in batch if _object(event) not in self._unrouted
@@ -180,12 +180,30 @@ class Delivery:
             is_more |= bool(intake)
         return is_more
 
+    async def _read_pages(self) -> dict[int, list[tuple[OwedEvent, Event]]]:
+        """Read all queues before any routing, so that one routing serves all copies in them."""
+        self._just_routed.clear()
+        pages: dict[int, list[tuple[OwedEvent, Event]]] = {}
+        for device, replica in self._replicas.items():
+            try:
+                # The first event of the next page keeps the lag known until that page is read.
+                page = await replica.read(reads.EVENTS, self._after[device], PAGE + 1)
+            except ReplicaFailedError:
+                self._intake.pop(device, None)
+                continue  # other devices hold the same events
+            for owed in page:
+                if owed.event is None:
+                    self._pass_over(device, owed.number)
+            pages[device] = [(owed, owed.event) for owed in page if owed.event is not None]
+            self._intake[device] = deque(event for _, event in pages[device])
+        return pages
+
     async def _enqueue(
         self, event: Event, copy: _Copy, routes: _Routes, nursery: trio.Nursery
     ) -> None:
-        """Route an event, unless it is a further copy, or earlier events of its object wait."""
+        """Route an event, unless that has just been done, or earlier events of its object wait."""
         key, name = _key(event), _object(event)
-        if not self._is_new(key):
+        if key in self._just_routed:
             self._add_copy(key, copy)
             return
         is_first = name not in self._unrouted
@@ -206,18 +224,19 @@ class Delivery:
             held.container_numbers[device] = container_number
 
     async def _route_ahead(self, events: Iterable[Event]) -> _Routes:
-        """Route new events concurrently; the caller then adds them to the lanes in their order."""
+        """Route events concurrently; the caller then adds them to the lanes in their order."""
         routes: _Routes = {}
 
         async def route(event: Event) -> None:
+            routers = self._routers if self._is_new(_key(event)) else self._copying
             try:
-                routes[_key(event)] = await self._tasks(event, self._routers)
+                routes[_key(event)] = await self._tasks(event, routers)
             except Exception as error:  # `_route` raises it
                 routes[_key(event)] = error
 
         async with together() as nursery:
             for event in events:
-                if self._is_new(_key(event)):
+                if _key(event) not in self._just_routed:
                     nursery.start_soon(route, event)
         return routes
 
@@ -259,10 +278,12 @@ class Delivery:
 
     async def _take(self, waiting: _Waiting, tasks: list[Task], nursery: trio.Nursery) -> None:
         event, key = waiting.event, _key(waiting.event)
-        held = self._held[key] = _Held(tasks_left=len(tasks))
+        self._just_routed.add(key)
+        held = self._held.setdefault(key, _Held())
+        held.tasks_left += len(tasks)
         for copy in waiting.copies:
             self._add_copy(key, copy)
-        if not tasks:
+        if not held.tasks_left:
             self._settle(key, held)
         for task in tasks:
             tracks = self._lanes.setdefault(task.lane, {})

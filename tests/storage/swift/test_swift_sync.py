@@ -23,6 +23,7 @@ from storage.swift.sync.realms import Realms, RealmsFileError, sign
 from storage.swift.sync.sending import Synchronizer
 from tests.distinct import distinct_bytes
 from tests.storage.minority import AVAILABLE, only_dead
+from tests.storage.s3.replication.test_early_events import announce_early
 from tests.storage.swift.swift_harness import Client, Swift, swift_api
 from tests.storage.swift.swift_oracle import ContainerSyncRealms
 from tests.storage.unlisted import without_rows
@@ -107,10 +108,11 @@ class Pair:
         delivery = Delivery(
             memory.world,
             replicas,
-            (self.synchronizer.route,),
+            (),
             lambda name, count: None,
             age_s_max=3600,
             backlog_max=100,
+            copying=[self.synchronizer.route],
             time=memory.store.time,
         )
         async with trio.open_nursery() as nursery:
@@ -158,6 +160,17 @@ async def test_what_happens_in_one_happens_in_the_other(
     await pair.settle()
     assert (await one("HEAD", "c", "a é%"))["x-object-meta-color"] == "red"
     assert (await two("HEAD", "d", "b")).status == 404
+
+
+async def test_a_write_is_sent_although_its_first_event_was_early(
+    pair, autojump_clock, monkeypatch
+):
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(pair.settle, 20)
+        await trio.sleep(1)
+        announce_early(pair.swift.memory, monkeypatch)
+        await pair.one("PUT", "c", "o", body=distinct_bytes(100))
+    assert (await pair.two("GET", "d", "o")).body == distinct_bytes(100)
 
 
 async def test_the_last_write_wins_and_nothing_comes_back(
