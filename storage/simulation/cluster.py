@@ -29,7 +29,7 @@ from storage.settings import StorageSettings
 from storage.simulation.doors.users import USERS_FILE
 from storage.simulation.faults import DATA, FaultInjector
 from storage.simulation.index import MAP_SIZE_BYTES
-from storage.simulation.machine import Machine, Worker
+from storage.simulation.machine import DeviceCopy, Machine, Worker
 from storage.simulation.network import Internet
 from storage.simulation.process import Process
 
@@ -219,6 +219,7 @@ class Cluster:
         machines: all machines.
         lead_s: how far timestamps may be in the future, because a clock was ahead.
         abandoned: dead devices that an operator has begun to remove; they never return.
+        unmounted: the state of devices whose index disk is away, and is sure to return.
         second: the other cluster of the run, whose time passes with this one's.
     """
 
@@ -240,6 +241,7 @@ class Cluster:
         self.lead_s = 0.0
         self._placed: tuple[Rings, Placement] | None = None
         self.abandoned: set[int] = set()
+        self.unmounted: dict[int, DeviceCopy] = {}
         self.second: Cluster | None = None
         for machine in self.machines:
             self._furnish(machine, rings)

@@ -47,7 +47,10 @@ class IndexDisks:
         durable = [
             pack for pack in packs if folder.payloads.pack_path(pack) in machine.disk.durable
         ]
-        self._fault = number, machine.copy(number), durable
+        current = machine.copy(number)
+        self._fault = number, current, durable
+        if self._cluster.shape.replicas == 1:
+            self._cluster.unmounted[number] = current
         _mount(machine, number, old)
         await trio.sleep(self._random.random() * ABSENCE_S_MAX)
 
@@ -63,6 +66,7 @@ class IndexDisks:
             return True
         machine.cut_power(dark_s_max=0)
         _mount(machine, number, current)
+        self._cluster.unmounted.pop(number, None)
         return False
 
 

@@ -36,6 +36,8 @@ class Stored:
             for machine in self._cluster.machines
             for number, index in machine.indexes.items()
         }
+        for number, copy in self._cluster.unmounted.items():
+            snapshots[number] = copy.index.durable()
         if self._without is not None:
             snapshots[self._without.device] = self._without.before
         return snapshots

@@ -18,7 +18,8 @@ from storage.simulation.activity import RunContext
 from storage.simulation.checker import Checker, ViolationError
 from storage.simulation.cluster import CODED, COLD_CLASS, REPLICATED, Cluster, Shape
 from storage.simulation.durability import Durability
-from storage.simulation.faults import FaultInjector
+from storage.simulation.faults import INDEX_DISK_LOST, FaultInjector
+from storage.simulation.index_disks import IndexDisks
 from storage.simulation.seeded import current_scheduler, run_seeded
 from storage.simulation.stored import Stored
 from tests.distinct import distinct_bytes
@@ -148,3 +149,26 @@ def test_a_device_keeps_its_writes_while_it_replays_its_journal(monkeypatch):
 
     run_seeded(0, main)
     assert set(holders) == {3}
+
+
+def test_the_only_copy_exists_while_the_disk_of_its_index_is_away(monkeypatch):
+    monkeypatch.setattr(machine, "DUTIES", ())
+    monkeypatch.setattr("storage.simulation.index_disks.DELAY_S_MAX", 10)
+    rng = random.Random(0)
+    faults = FaultInjector(rng, 1, lambda *_: None)
+    monkeypatch.setattr(faults, "happens", lambda kind, _: kind == INDEX_DISK_LOST)
+    cluster = Cluster(Shape(1, 1, 1, 1, has_index_disks=True), rng, faults)
+    disks = IndexDisks(cluster, random.Random(0))
+
+    async def main():
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(cluster.run)
+            await trio.sleep(2)
+            async with trio.open_nursery() as fault:
+                fault.start_soon(disks.strike, 0)
+                await trio.sleep(1)
+                _, name_hash = await put(cluster.workers[0].node.store, REPLICATED)
+            assert Stored(cluster).versions(name_hash, [REPLICATED])
+            nursery.cancel_scope.cancel()
+
+    run_seeded(0, main)
