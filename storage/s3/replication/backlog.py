@@ -11,6 +11,7 @@ from storage.model.container import ContainerRecord
 from storage.model.object import ObjectRecord
 from storage.model.version_rows import VersionQuery
 from storage.proxy.engine import Engine
+from storage.s3.attributes.tags import TAGS
 from storage.s3.configuration import pointer_of
 from storage.s3.marks import REPLICATION_STATUS
 from storage.s3.replication.configuration import REPLICATION
@@ -26,6 +27,12 @@ def is_unsent(bucket: ContainerRecord, record: ObjectRecord, arn: str) -> bool:
     if status is None:  # Swift's writes get none
         return record.created.hex() > pointer_of(bucket, REPLICATION)
     return status == "PENDING" and arn not in sent_to(record.system)
+
+
+def is_awaited(bucket: ContainerRecord, record: ObjectRecord, arn: str) -> bool:
+    """Return whether newer versions wait for one: not if it has failed, or got its tags later."""
+    is_tagged_later = REPLICATION_STATUS not in record.system and TAGS in record.system
+    return is_unsent(bucket, record, arn) and not is_tagged_later
 
 
 async def unsent_before(

@@ -34,7 +34,7 @@ from storage.s3.events.task import (
     TaskRefusedError,
 )
 from storage.s3.marks import REPLICA, REPLICATION_STATUS
-from storage.s3.replication.backlog import is_replaced, is_unsent, unsent_before
+from storage.s3.replication.backlog import is_awaited, is_replaced, is_unsent, unsent_before
 from storage.s3.replication.configuration import REPLICATION, parse_replication, rules_for
 from storage.s3.replication.deferred import DeferredChanges
 from storage.s3.replication.parts import DEFAULT_LIMITS, PartLimits
@@ -242,6 +242,9 @@ class Replicator:
             if record is None or not record.is_data or record.version_id != version:
                 return False  # removed for good meanwhile, or replaced
             if arn in sent_to(record.system):
+                return False
+            is_in_order = is_current or is_awaited(bucket, record, arn)
+            if not is_in_order and await is_replaced(self._engine, bucket, record, arn):
                 return False
             await self._send_earlier(bucket, record, arn)
             return await self._transfer(bucket, record, arn, wanted)

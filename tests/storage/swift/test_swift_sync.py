@@ -162,9 +162,7 @@ async def test_what_happens_in_one_happens_in_the_other(
     assert (await two("HEAD", "d", "b")).status == 404
 
 
-async def test_a_write_is_sent_although_its_first_event_was_early(
-    pair, autojump_clock, monkeypatch
-):
+async def test_a_write_is_sent_although_an_event_was_early(pair, autojump_clock, monkeypatch):
     async with trio.open_nursery() as nursery:
         nursery.start_soon(pair.settle, 20)
         await trio.sleep(1)

@@ -6,6 +6,10 @@ import pytest
 import trio
 
 from storage.model.mutation import OweEvent
+from storage.replica import reads
+from storage.s3.events.task import TaskRefusedError
+from storage.s3.replication.receiving import HEADER
+from storage.s3.replication.remote import RemoteBucket
 from tests.distinct import distinct_bytes
 from tests.storage.s3.replication.replication_steps import keeper, missing, replicate, rule
 
@@ -47,3 +51,33 @@ async def test_the_write_is_replicated(s3, tester, autojump_clock, monkeypatch, 
             await tester.call("DeleteObject", **SOURCE)
             await trio.sleep(10)
             assert await missing(tester, "a")
+
+
+@pytest.mark.parametrize("reason", ["refused", "tagged later"])
+async def test_a_late_event_of_an_unsent_version_replaces_no_newer_one(
+    s3, tester, autojump_clock, monkeypatch, reason
+):
+    """A store other than Atoll accepts whatever arrives last."""
+    send, is_refusing = RemoteBucket.ask, reason == "refused"
+
+    async def send_to_other_store(remote, method, key, query=None, headers=None, *rest):
+        if is_refusing:
+            raise TaskRefusedError("400")
+        plain = {name: value for name, value in (headers or {}).items() if name != HEADER}
+        return await send(remote, method, key, query, plain, *rest)
+
+    monkeypatch.setattr(RemoteBucket, "ask", send_to_other_store)
+    markers, tagged = {"Status": "Disabled"}, {"Tagging": "colour=green"}
+    await replicate(tester, rule(Filter={"Tag": TAGS[0]}, DeleteMarkerReplication=markers))
+    await tester.call("PutObject", **SOURCE, Body=b"old", **(tagged if is_refusing else {}))
+    replica = s3.memory.devices[0].replica
+    (queued,) = await replica.read(reads.EVENTS, 0, 9)
+    async with keeper(s3, Counter()):
+        await trio.sleep(40)
+        is_refusing = False
+        await tester.call("PutObjectTagging", **SOURCE, Tagging={"TagSet": TAGS})
+        await tester.call("PutObject", **SOURCE, Body=b"new", **tagged)
+        await trio.sleep(5)
+        await replica.commit([OweEvent(queued.event)], 5)
+        await trio.sleep(10)
+    assert (await tester.call("GetObject", **COPY))["Body"].read() == b"new"
