@@ -140,7 +140,8 @@ class ContainerMover:
                 return False
         resting = [one for one in containers if one.move is None]
         if resting:
-            await self._note_move(resting, lambda _: Move(Stage.SOON, order.policy))
+            # The bucket begins alone, because until then it can still be deleted and replaced.
+            await self._note_move(resting[:1], lambda _: Move(Stage.SOON, order.policy))
             return True
         stage = next(one for one in Stage if any(_is_at(found, one) for found in containers))
         last = [one for one in containers if _is_at(one, stage)]
@@ -178,7 +179,7 @@ class ContainerMover:
             for one in found
             if one is not None
             and one.alive
-            and (one.move is not None or one.policy != order.policy)
+            and (one.move is not None or (bucket.alive and one.policy != order.policy))
         ]
 
     async def _note_move(

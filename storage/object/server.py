@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from atoll.branch import Branch
 from storage.device.transaction import Decision, Transaction
+from storage.model.checksum import pack
 from storage.model.due import TABLE as DUE
 from storage.model.due import owed_row_key
 from storage.model.lock import forbids, protects
@@ -126,6 +127,8 @@ def put(txn: Transaction, ask: PutObject) -> Decision:
                 drop_parts(txn, prefix, held, record)
                 drop_tier_object(txn, prefix, held, record)
             take_away(txn, prefix, held, is_listed=not place.is_plain)
+            if not place.is_plain and held.created != record.created:
+                _note_outdated_row(txn, prefix, held)
         if has_payload:
             keep_payload(txn, record, ask.payload, prefix)
         if ask.authority not in _FRESH:
@@ -134,6 +137,17 @@ def put(txn: Transaction, ask: PutObject) -> Decision:
         keep(txn, prefix, record, place.standing.head, is_listed=is_listed)
 
     return Decision(_accepted(ask, held), effect)
+
+
+def _note_outdated_row(txn: Transaction, prefix: bytes, replaced: ObjectRecord) -> None:
+    """Have the row of a version checked, because a later attempt of its write has replaced it.
+
+    Each attempt has a row of its own, and only its record leads to that row.
+    """
+    if replaced.is_visible and not replaced.is_null:
+        key = owed_row_key(prefix, replaced.changed)
+        names = replaced.account, replaced.container, replaced.container_id, replaced.name
+        txn.batch.put(DUE, key, pack(key, (*names, replaced.created)))
 
 
 def _accepted(ask: PutObject | AmendObject, held: ObjectRecord | None) -> Outcome:
