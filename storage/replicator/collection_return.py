@@ -29,7 +29,7 @@ from storage.placement.epochs import Epochs
 from storage.placement.voters import OfRanges, Placement
 from storage.proxy.store import Store
 from storage.replica import reads
-from storage.replica.interface import Replica, ReplicaFailedError
+from storage.replica.interface import ReadNotOfferedError, Replica, ReplicaFailedError
 from storage.replica.local import LocalReplica
 from storage.replicator.row_repair import GROUP_ROWS_MAX, names_listed, read_rows
 from storage.replicator.shares import awaited_ranges, foreign_ranges
@@ -129,9 +129,7 @@ class CollectionReturn:
         record = await self._read(self._local, kind, name_hash)
         if record is None:
             return False
-        is_account = kind is Collections.ACCOUNTS
-        voters = (self._placement.account if is_account else self._placement.container)(name_hash)
-        for number in voters:
+        for number in self._voters(kind, name_hash):
             try:
                 if not await self._has_all(self._replicas[number], kind, name_hash, record):
                     return False
@@ -143,6 +141,26 @@ class CollectionReturn:
                 )
                 return False
         return await self._drop(name_hash, record.latest)
+
+    def _voters(self, kind: Collections, name_hash: bytes) -> tuple[int, ...]:
+        is_account = kind is Collections.ACCOUNTS
+        return (self._placement.account if is_account else self._placement.container)(name_hash)
+
+    async def _has_failed(self, kind: Collections, name_hash: bytes, record: Record) -> bool:
+        """Return whether no voter has a record, although none of them can have lost a write."""
+        if not self._placement.epoch:
+            return False  # the rings may have been edited by hand
+        for number in self._voters(kind, name_hash):
+            voter = self._replicas[number]
+            theirs = await self._read(voter, kind, name_hash)
+            if theirs and (theirs.generation, theirs.latest) >= (record.generation, record.latest):
+                return False
+            try:
+                if await voter.read(reads.ACCEPTED_LOSS) >= record.latest:
+                    return False
+            except ReadNotOfferedError:
+                return False  # older releases do not remember a loss
+        return True
 
     async def _drop(self, name_hash: bytes, latest: Timestamp) -> bool:
         ask = DropCollection(name_hash, latest)
@@ -170,7 +188,13 @@ class CollectionReturn:
         """Tell whether a voter has all that the device has; repair the rows that it lacks."""
         theirs = await self._read(voter, kind, name_hash)
         if theirs is None or theirs.generation < record.generation:
-            return False  # the replicator brings it there from the other voters
+            if not await self._has_failed(kind, name_hash, record):
+                return False  # the replicator brings it there from the other voters
+            # A failed creation has no rows. With rows, this may be the last copy of a listing.
+            return not (
+                await self._lacking(voter, record.id)
+                or await self._lacking(voter, versions_id(record.id))
+            )
         has_ended = theirs.generation > record.generation or not theirs.alive
         keeps_rows = kind is Collections.ACCOUNTS and self._store.features.is_active(KEPT_LISTINGS)
         if theirs.id != record.id or (has_ended and not keeps_rows):
@@ -178,7 +202,9 @@ class CollectionReturn:
         if isinstance(theirs, ContainerRecord) and is_retired(theirs):
             return True
         if theirs.latest < record.latest and not has_ended:
-            return False
+            if not await self._has_failed(kind, name_hash, record):
+                return False
+            record = theirs
         if isinstance(record, AccountRecord):
             reports = await self._lacking(voter, record.id)
             owner = name_hash, name_hash, record.id

@@ -19,6 +19,7 @@ from storage.replica import reads
 from storage.replica.interface import ReplicaFailedError
 from storage.replicator import collection_return
 from storage.replicator.collection_return import CollectionReturn
+from storage.replicator.losses import record_loss
 from storage.writer.recount import count_sums
 from tests.storage.duties.test_failing_items import broken, failed_items
 from tests.storage.memory_store import BytesBody, MemoryStore, build_ring, memory_store
@@ -243,3 +244,34 @@ async def test_a_container_that_changes_after_the_comparison_stays(autojump_cloc
             changed = container._replace(changed=env.clock.now())
             await local.take([PutContainer(env.hasher("a"), env.hasher("a", "c"), changed)], 5)
         assert rows_on(env, left, container) == rows > 0
+
+
+@pytest.mark.parametrize("doubt", ["", "silent", "unfilled", "accepted loss", "edited rings"])
+@pytest.mark.parametrize("write", ["creation", "update"])
+async def test_a_failed_write_goes_unless_voters_may_have_lost_it(
+    former, write, doubt, autojump_clock
+):
+    owner, local = (
+        (former.hasher("a"), former.hasher("a", "c")),
+        former.devices[former.left].replica,
+    )
+    if write == "creation":
+        for replica in former.voters.replicas.values():
+            await replica.take([DropCollection(owner[1], former.container.latest)], 5)
+    failed = former.container._replace(changed=former.clock.now())
+    await local.take([PutContainer(*owner, failed)], 5)
+    former.placement.epoch = 0 if doubt == "edited rings" else 1
+    if doubt == "accepted loss":
+        await record_loss(former.store, former.voter)
+    former.voter.is_filled = doubt != "unfilled"
+    former.voter.failed = "pulled" if doubt == "silent" else None
+    await forget(former, former.left)
+    assert await local.read(reads.CONTAINER, owner[1]) == (failed if doubt else None)
+
+
+async def test_the_last_copy_of_a_listing_with_rows_stays(former, autojump_clock):
+    name_hash, former.placement.epoch = former.hasher("a", "c"), 1
+    for number in former.placement.container(name_hash):
+        drop = DropCollection(name_hash, former.container.latest)
+        await former.devices[number].replica.take([drop], 5)
+    assert await is_kept(former)
