@@ -145,7 +145,8 @@ class ContainerMover:
             return True
         stage = next(one for one in Stage if any(_is_at(found, one) for found in containers))
         last = [one for one in containers if _is_at(one, stage)]
-        await self._fence(order, last)
+        if await self._fence(order, last) and stage is Stage.DONE:
+            return True  # an older request may have created a hidden container meanwhile
         if stage is Stage.SOON:
             await self._note_move(last, lambda one: Move(Stage.NOW, one.moved.policy))
         elif stage is Stage.NOW:
@@ -159,13 +160,19 @@ class ContainerMover:
             await self._note_move(last[::-1], lambda _: None)
         return True
 
-    async def _fence(self, order: Order, containers: list[ContainerRecord]) -> None:
-        """Wait for older requests, once for each stage: a fence restarts a ring change's step."""
+    async def _fence(self, order: Order, containers: list[ContainerRecord]) -> bool:
+        """Wait for older requests, once for each stage: a fence restarts a ring change's step.
+
+        Returns:
+            Whether it has waited now.
+        """
         fenced = self._fenced.get(order.place, [])
         if not all(any(is_same_stage(one, other) for other in fenced) for one in containers):
             await run_out(GRANT_S)  # requests that start after this see the current stage
             await self._wait(self._note)
             self._fenced[order.place] = containers
+            return True
+        return False
 
     async def _left(self, order: Order) -> list[ContainerRecord]:
         """Return the containers of an order that have not finished the move."""

@@ -66,6 +66,6 @@ async def is_replaced(
                 return False
             newer = await engine.object(bucket, name, entry.version)
             if newer is not None and arn in sent_to(newer.system):
-                return True
+                return newer.created > record.created  # the record may not be listed yet
         query = VersionQuery(PAGE, name, page[-1].version, name)
     return False

@@ -2,6 +2,7 @@
 
 import trio
 
+from storage.model.container import Stage
 from storage.model.due import ROW_PATIENCE_S
 from storage.model.mutation import Authority, PutObject
 from storage.model.reserved import parts_of
@@ -44,3 +45,21 @@ async def test_a_bucket_that_is_replaced_as_its_move_begins_leaves_nothing(autoj
             await store.create_container(ACCOUNT, CONTAINER, {})
         await purge_hidden(store, ACCOUNT, parts)
         assert await store.container(ACCOUNT, parts) is None
+
+
+async def test_a_bucket_keeps_moving_until_a_late_hidden_container_has_moved(autojump_clock):
+    """An upload that began earlier creates that container during the move's last fence."""
+    async with moving() as env:
+        store, parts, is_protected = env.store, parts_of(await env.container()), []
+        old_policy = (await env.container()).policy
+
+        async def at(stage):
+            if await store.container(ACCOUNT, parts):
+                is_protected.append((await env.container()).move is not None)
+            elif stage is Stage.DONE:
+                await store.create_container(ACCOUNT, parts, {}, old_policy)
+
+        env.at = at
+        await env.move("two")
+        assert set(is_protected) == {True}
+        assert (await store.container(ACCOUNT, parts)).policy != old_policy

@@ -8,10 +8,18 @@ import trio
 from storage.model.mutation import OweEvent
 from storage.replica import reads
 from storage.s3.events.task import TaskRefusedError
+from storage.s3.replication.backlog import is_replaced
 from storage.s3.replication.receiving import HEADER
 from storage.s3.replication.remote import RemoteBucket
 from tests.distinct import distinct_bytes
-from tests.storage.s3.replication.replication_steps import keeper, missing, replicate, rule
+from tests.storage.s3.replication.replication_steps import (
+    THERE,
+    keeper,
+    missing,
+    replicate,
+    rule,
+    settle,
+)
 
 SOURCE, COPY = ({"Bucket": bucket, "Key": "a"} for bucket in ("photos", "copies"))
 TAGS = [{"Key": "colour", "Value": "green"}]
@@ -81,3 +89,13 @@ async def test_a_late_event_of_an_unsent_version_replaces_no_newer_one(
         await replica.commit([OweEvent(queued.event)], 5)
         await trio.sleep(10)
     assert (await tester.call("GetObject", **COPY))["Body"].read() == b"new"
+
+
+async def test_an_older_version_does_not_replace_an_unlisted_one(s3, tester, autojump_clock):
+    await replicate(tester, rule())
+    await tester.call("PutObject", **SOURCE, Body=b"old")
+    await settle(s3)
+    store, now = s3.memory.store, s3.memory.clock.now()
+    bucket = await store.container("AUTH_test", "photos")
+    unlisted = (await store.object(bucket, "a"))._replace(write_id=now, created=now, system={})
+    assert not await is_replaced(store, bucket, unlisted, THERE)
