@@ -46,7 +46,7 @@ class _Rival(ContainerMover):
     def _leads(self, order: Order) -> bool:
         return True
 
-    async def _fence(self, order: Order, containers: list[ContainerRecord]) -> None:
+    async def _fence(self, order: Order, containers: list[ContainerRecord]) -> bool:
         """Often stall until the policy has changed; the keeper has then waited for this fence."""
         store, known = self._store, containers[0]
         if store.world.random.random() >= RIVAL_STALL_RATE:
@@ -56,7 +56,7 @@ class _Rival(ContainerMover):
             with suppress(*EXPECTED):
                 current = await store.container(known.account, known.name)
                 if current is None or current.policy != known.policy:
-                    return None
+                    return False  # as if it had stalled after its last read
 
 
 class PolicyMoves(Activity):
