@@ -30,7 +30,8 @@ class Run:
         batch: operations of each client during one fault.
         is_long: whether `SLOW_FEATURES` are on too.
         has_quotas: whether a `QuotaClient` runs too, which needs a finished upgrade.
-        is_native: whether clients read often enough to hold grants, and buckets do not encrypt.
+        is_native: whether clients read often enough to hold grants. Buckets then neither encrypt
+            nor log accesses, because either leaves all their reads to Python.
     """
 
     def __init__(
@@ -46,6 +47,7 @@ class Run:
         self._cluster = cluster
         self._batch = batch
         self._is_long = is_long
+        self._native_reads = verification.NativeReads(cluster) if is_native else None
         self._remote = cluster.remote_client()
         self._client = cluster.client()
         self._quotas = QuotaClient(cluster.client(), random.Random(seed)) if has_quotas else None
@@ -58,7 +60,7 @@ class Run:
             if is_long:
                 bucket.features |= SLOW_FEATURES[bucket.name]
             if is_native:
-                bucket.features = bucket.features - {"encryption"} | {"bursts"}
+                bucket.features = bucket.features - {"encryption", "logging"} | {"bursts"}
             if "import" in bucket.features:
                 imports.start(cluster, bucket, self._remote)
                 verification.check_services(bucket, cluster)
@@ -85,6 +87,8 @@ class Run:
             fault(self._cluster)
             for client in clients:
                 client.result()
+        if self._native_reads:
+            self._native_reads.count()  # before the next fault can reset a node's counter
 
     def _work_until_settled(self) -> None:
         """Do a few operations at each remaining step of the ring change and the policy moves."""
@@ -131,8 +135,8 @@ class Run:
                     check(bucket, self._remote)
         if self._quotas:
             self._quotas.verify()
-        if "bursts" in self.buckets[0].features:
-            report(f"{retry(partial(verification.native_reads, self._cluster))} native reads")
+        if self._native_reads:
+            report(f"{retry(self._native_reads.verify)} native reads")
         if self._is_long:
             devices.check(self._cluster)
 

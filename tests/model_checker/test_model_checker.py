@@ -25,6 +25,8 @@ from tests.model_checker.run import Run
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 FIRST_SEED = int(os.environ.get("FIRST_SEED", "1"))
+PROMPT_METRICS = {"metrics.publish_interval_s": 2}
+"""A killed worker loses the count of the native reads that it has not published yet."""
 PLANTED_BUG = """
 from storage.s3.replication.remote import RemoteBucket
 
@@ -49,9 +51,10 @@ def test_short_run(tmp_path):
 @pytest.mark.long
 @pytest.mark.parametrize("seed", range(FIRST_SEED, FIRST_SEED + 30))
 def test_long_run(tmp_path, seed):
+    is_native = seed % 3 == 0
     with Cluster(tmp_path) as cluster:
-        cluster.start(4)
-        run = Run(cluster, seed, batch=12, is_long=True, has_quotas=True, is_native=seed % 3 == 0)
+        cluster.start(4, PROMPT_METRICS if is_native else None)
+        run = Run(cluster, seed, batch=12, is_long=True, has_quotas=True, is_native=is_native)
         run.check(schedule(random.Random(seed), nodes=4, moves=1, kills=2))
 
 
@@ -84,7 +87,7 @@ def test_default_encryption_and_key_rotation(tmp_path):
 @pytest.mark.long
 def test_native_reads(tmp_path):
     with Cluster(tmp_path) as cluster:
-        cluster.start(3, {"metrics.publish_interval_s": 2})
+        cluster.start(3, PROMPT_METRICS)
         faults = [no_fault, partial(kill_node, 1), Cluster.start_nodes]
         Run(cluster, FIRST_SEED, batch=10, is_native=True).check(faults)
 

@@ -2,6 +2,7 @@
 
 import csv
 import gzip
+from collections import Counter
 from functools import partial
 
 import trio
@@ -30,13 +31,25 @@ def check_logs(cluster: Cluster) -> None:
         raise Violation(f"the audit found wrong listing rows: {wrong[:10]}")
 
 
-def native_reads(cluster: Cluster) -> int:
-    """Return how many reads the native fronts have served; raises Unavailable if there are few."""
-    counts = [read_metric(node.folder.metrics, NATIVE_READS) for node in cluster.running()]
-    served = int(sum(count.get(("served",), 0) for count in counts))
-    if served < NATIVE_READS_MIN:
-        raise Unavailable(f"only {served} reads were native: {counts}")
-    return served
+class NativeReads:
+    """Counts the reads that the native fronts serve, also on nodes that are restarted later."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self._highest = Counter()
+
+    def count(self) -> int:
+        """Return a lower bound: the sum of the highest count that each node has published."""
+        for node in self._cluster.running():
+            served = read_metric(node.folder.metrics, NATIVE_READS).get(("served",), 0)
+            self._highest[node] = max(self._highest[node], int(served))
+        return self._highest.total()
+
+    def verify(self) -> int:
+        """Return the count; raises Unavailable if it is low."""
+        if (served := self.count()) < NATIVE_READS_MIN:
+            raise Unavailable(f"only {served} reads were native")
+        return served
 
 
 def check_contents(bucket: Bucket) -> None:
