@@ -59,14 +59,14 @@ def loss_in_words(ratio: Ratio) -> str:
     """Return a clause that says by how much Atoll loses a comparison, rounded up."""
     factor = math.ceil(10 / ratio.advantage) / 10
     if cpu := re.fullmatch(r"(.*): CPU ms of (.*)", ratio.label):
-        return f"{cpu[2]} with {cpu[1]} takes {factor} times as much CPU time"
+        return f"{cpu[2]} with {cpu[1]} takes {factor} times as much CPU time as in {ratio.peer}"
     if request := re.fullmatch(r"(\w+), ms", ratio.label):
-        return f"{request[1]} takes {factor} times as long"
+        return f"{request[1]} takes {factor} times as long as in {ratio.peer}"
     if rate := re.fullmatch(r"([A-Z]+) (.*), (\d+) clients?, \w+/s(.*)", ratio.label):
         method, size, count, remark = rate.groups()
         clients = f"one client {method}s" if count == "1" else f"{count} clients {method}"
         clause = f"{ratio.peer} is {factor} times as fast, when {clients} an object of {size}"
-        return f"{clause}, but it does not sync that to the disk" if remark else clause
+        return f"{clause}, but {ratio.peer} does not sync that to the disk" if remark else clause
     return f'{ratio.peer} does {factor} times as well, in the benchmark "{ratio.label}"'
 
 
