@@ -27,7 +27,7 @@ from storage.duties.duty import Duty
 from storage.duties.failures import isolate
 from storage.duties.span import ObjectReport, Span
 from storage.duties.worker_pool import work_off, workers_for
-from storage.model.errors import MovedError
+from storage.model.errors import MovedError, UnavailableError
 from storage.model.mutation import Authority
 from storage.model.object import object_prefix, outranks, record_digest
 from storage.model.sums import DIGEST_SIZE_BYTES, ring_key
@@ -181,7 +181,7 @@ class ObjectRepair:
         }
         pending = [*lacking, *busy]
         while page := pending[:BUNDLE_NAMES_MAX]:
-            done, copies = await read_bundle(span.peer, span.policy, page)
+            done, copies = await _read_from_peer(span, page)
             _, ours = await self._local.read(
                 reads.BUNDLE,
                 span.policy,
@@ -370,6 +370,22 @@ class ObjectRepair:
             _count(span.report, is_whole=is_whole)
 
         await work_off(copies, pull, min(FILES_AT_ONCE, len(copies)))
+
+
+async def _read_from_peer(span: Span, names: list[bytes]) -> tuple[int, list[Copy]]:
+    """Read a bundle. If the first name's records exceed a message, only that name fails."""
+    try:
+        return await read_bundle(span.peer, span.policy, names)
+    except ReplicaFailedError as error:
+        if not is_too_large(error):
+            raise
+    span.report.failed += 1
+    item = f"the object with hash {names[0].hex()}"
+    if record := await span.peer.read(reads.NEWEST, object_prefix(span.policy, names[0])):
+        item = f"object {record.account}/{record.container}/{record.name}"
+    with isolate(f"the versions of {item}"):
+        raise UnavailableError("they are too many to be repaired; delete old ones")
+    return 0, []
 
 
 def _count(report: ObjectReport, *, is_whole: bool) -> None:

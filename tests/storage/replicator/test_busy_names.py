@@ -1,10 +1,13 @@
 """Recent writes to a name do not hide its older versions from the replicator."""
 
+from dataclasses import replace
+
 import pytest
 import trio
 
 from storage.device.comparison import range_of
 from storage.duties.duty import free_duty
+from storage.duties.failures import OUTAGE_S, FailureLog
 from storage.model.mutation import WithdrawObject
 from storage.proxy.engine import Attributes, Versioning
 from storage.proxy.settings import EngineSettings
@@ -15,6 +18,7 @@ from storage.rpc.service import Export
 from tests.storage.memory_store import BytesBody, memory_store
 from tests.storage.replicator.test_replicator import LARGE, SETTLE_S, SMALL, digests, replicator_of
 from tests.storage.rpc.replica_pair import DEVICE_ID, replica_pair
+from tests.storage.rpc.rpc_pair import SETTINGS
 
 
 async def write(env, payload=SMALL, *, missed_by=(), versioned=Versioning.ENABLED):
@@ -129,3 +133,43 @@ async def test_a_history_that_exceeds_a_message_is_repaired(autojump_clock):
             expected = await env.devices[0].replica.read(reads.BUNDLE, 0, names)
             assert sum(len(copy.payload) for copy in expected[1]) > 8 * 2**20
             assert await read_bundle(seen.remote, 0, names) == expected
+
+
+async def test_too_many_versions_do_not_keep_other_objects_from_repair(autojump_clock):
+    async with memory_store(devices=3, replicas=3) as env:
+        await env.store.create_container("AUTH_a", "c", {})
+        container = await env.store.container("AUTH_a", "c")
+        for _ in range(20):
+            padded = Attributes("", {"padding": "x" * 4000}, {})
+            last = await env.store.put_object(
+                container, "o", padded, BytesBody(SMALL), versioned=Versioning.ENABLED
+            )
+        await trio.sleep(1)
+        await withdraw(env, last, [2])
+        names, local = ["o", *map(str, range(8))], env.devices[2].replica
+        hashes = {name: env.hasher("AUTH_a", "c", name) for name in names}
+        assert min(hashes.values()) < hashes["o"] < max(hashes.values())
+        for name in names[1:]:
+            attributes = Attributes("", {}, {})
+            record = await env.store.put_object(container, name, attributes, BytesBody(SMALL))
+            await trio.sleep(1)
+            await local.take([WithdrawObject(0, hashes[name], record.write_id, record.changed)], 5)
+        await trio.sleep(2 * SETTLE_S)
+        async with replica_pair(settings=replace(SETTINGS, message_bytes_max=70_000)) as seen:
+            seen.exports[0] = Export(DEVICE_ID, env.devices[0].replica)
+            replicas = {0: seen.remote, 1: env.devices[1].replica, 2: local}
+            duty = free_duty(env.world.clock)
+            repair = ObjectRepair(env.store, env.placement, replicas, local, duty)
+            ranges = sorted(set(map(range_of, hashes.values())))
+            reports = []
+
+            async def repair_for_a_minute():
+                for _ in range(3):
+                    reports.append(await repair.bring(seen.remote, 0, ranges, lambda _: True, now))
+                    await trio.sleep(OUTAGE_S / 2)
+
+            failures, now = FailureLog("replicator", env.world.clock), env.clock.now()
+            await failures.supervise(repair_for_a_minute)
+        assert [(report.brought, report.failed) for report in reports] == [(8, 1), (0, 1), (0, 1)]
+        (failure,) = failures.report()
+        assert failure["item"] == "the versions of object AUTH_a/c/o"
