@@ -27,7 +27,7 @@ QUOTED = re.compile(r"`([\w.-]+(?:/[\w.-]+)*/?)`")
 ROOT_FILE = re.compile(r"[A-Z]+\.md|Makefile|LICENSE|\w+\.toml|constraints\.txt")
 CODE_BLOCK = re.compile(r"^ *```.*?^ *```", re.MULTILINE | re.DOTALL)
 LINK = re.compile(r'(?:\]\(|<img src=")(?!\w+:)([^)"#\s]*)(?:#([^)\s]*))?[)"]')
-DIAGRAM = re.compile(r"^```mermaid$|\]\([^)]*\.svg\)", re.MULTILINE)
+DIAGRAM = re.compile(r"^```(mermaid|text)$|\]\([^)]*\.svg\)", re.MULTILINE)
 
 each_page = pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
 
@@ -95,9 +95,11 @@ def test_the_pages_for_newcomers_begin_with_the_same_step() -> None:
         assert commands == ["make up", ". .venv/bin/activate"], page
 
 
-def test_the_design_pages_have_three_diagrams() -> None:
-    text = "".join(page.read_text(encoding="utf-8") for page in (DOCS / "design").glob("*.md"))
-    assert len(DIAGRAM.findall(text)) >= 3
+def test_each_design_page_begins_with_its_terms_and_has_a_diagram() -> None:
+    for page in (DOCS / "design").glob("*.md"):
+        text = page.read_text(encoding="utf-8")
+        assert text.partition("\n## ")[2].startswith("Terms\n"), page
+        assert DIAGRAM.search(text), page
 
 
 @pytest.mark.parametrize(
