@@ -111,7 +111,8 @@ class StorageSettings:
     handoff_delay_s: float = setting(
         600.0,
         "How long a device must be down before it is marked out and others take its copies and "
-        "fragments; also how long it must work again before it is taken back.",
+        "fragments; also how long it must work again before it is taken back. Keep it at least "
+        "twice `clock_drift_ms_max`, or a failed write could later replace an acknowledged one.",
         low=0,
         high=30 * 86400,
     )
