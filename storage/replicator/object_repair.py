@@ -384,7 +384,7 @@ async def _read_from_peer(span: Span, names: list[bytes]) -> tuple[int, list[Cop
     if record := await span.peer.read(reads.NEWEST, object_prefix(span.policy, names[0])):
         item = f"object {record.account}/{record.container}/{record.name}"
     with isolate(f"the versions of {item}"):
-        raise UnavailableError("they are too many to be repaired; delete old ones")
+        raise UnavailableError("they are too many to be repaired")
     return 0, []
 
 

@@ -169,7 +169,8 @@ async def test_too_many_versions_do_not_keep_other_objects_from_repair(autojump_
                     await trio.sleep(OUTAGE_S / 2)
 
             failures, now = FailureLog("replicator", env.world.clock), env.clock.now()
-            await failures.supervise(repair_for_a_minute)
+            with trio.fail_after(2 * OUTAGE_S):  # a duty that fails as a whole is restarted
+                await failures.supervise(repair_for_a_minute)
         assert [(report.brought, report.failed) for report in reports] == [(8, 1), (0, 1), (0, 1)]
         (failure,) = failures.report()
         assert failure["item"] == "the versions of object AUTH_a/c/o"
