@@ -21,7 +21,7 @@ from storage.device.index_home import Label, write_label
 from storage.model.features import PACKS
 from storage.model.path import PathHasher
 from storage.model.policies import Policies, first_policies
-from storage.placement.node_file import NodeIdentity, write_node
+from storage.placement.node_file import NodeIdentity, rpc_address, write_node
 from storage.placement.rings import ACCOUNTS, CONTAINERS, Rings, write_rings
 from storage.placement.rings_file import RingsFile
 from storage.placement.voters import Placement
@@ -340,6 +340,13 @@ class Cluster:
     def lost(self) -> list[int]:
         """The numbers of all dead devices."""
         return [device for machine in self.machines for device in machine.lost]
+
+    @property
+    def absent(self) -> set[int]:
+        """The dead devices, and those that the rings gave to a machine that died before it knew."""
+        dead = {machine.host.address for machine in self.machines if machine.is_dead}
+        devices = self.newest.devices.items()
+        return {*self.lost, *(number for number, device in devices if rpc_address(device) in dead)}
 
     @property
     def down(self) -> set[int]:

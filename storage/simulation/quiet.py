@@ -349,7 +349,7 @@ class Quiet:
             before = self._count(away)
             with self._recording(away) as states:
                 counts = await self._anyone(lambda _: self._read_ledger(away))
-            if counts.silent.difference(self._cluster.lost) or before != self._count(away):
+            if counts.silent.difference(self._cluster.absent) or before != self._count(away):
                 continue
             if _numbers(counts) == before:
                 return True
