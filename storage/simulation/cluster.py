@@ -350,9 +350,9 @@ class Cluster:
 
     @property
     def down(self) -> set[int]:
-        """The dead devices that have been neither marked out nor removed."""
+        """The absent devices that have been neither marked out nor removed."""
         intended = self.newest.intended
-        return {one for one in self.lost if one in intended and intended[one].weight}
+        return {one for one in self.absent if one in intended and intended[one].weight}
 
     @property
     def drained(self) -> list[int]:
@@ -363,6 +363,14 @@ class Cluster:
     def machine_of(self, device: int) -> Machine:
         """Return the machine that has a device, dead or alive."""
         return next(one for one in self.machines if device in one.devices or device in one.lost)
+
+    def revive(self, device: int) -> None:
+        """Bring an absent device back, and its machine too if that is dead."""
+        if device in self.lost:
+            self.machine_of(device).revive(device)
+            return
+        address = rpc_address(self.newest.devices[device])
+        next(one for one in self.machines if one.host.address == address).is_dead = False
 
     async def run(self) -> None:
         """Run all machines until cancelled."""

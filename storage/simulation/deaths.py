@@ -95,9 +95,9 @@ class Deaths:
         """Now and then bring a dead device back with its old contents, until cancelled."""
         while self.are_possible:
             await trio.sleep(self._random.random() * ABSENCE_S_MAX)
-            absent = self._absent()
-            if absent and self._faults.happens(RETURNS, 0.7):
-                self._revive(absent[self._random.randrange(len(absent))])
+            dead = self._may_return()
+            if dead and self._faults.happens(RETURNS, 0.7):
+                self._revive(dead[self._random.randrange(len(dead))])
 
     async def bring_back_late(self) -> bool:
         """Bring dead devices back after the tombstones of what they hold have been reclaimed.
@@ -107,20 +107,20 @@ class Deaths:
         Returns:
             Whether there were any.
         """
-        absent = self._absent() if RETURNS in self._faults.kinds else []
-        if absent:
+        dead = self._may_return() if RETURNS in self._faults.kinds else []
+        if dead:
             await trio.sleep(HEAL_S)
-        for device in absent:
+        for device in dead:
             self._faults.counts[RETURNS] += 1
             self._revive(device)
-        return bool(absent)
+        return bool(dead)
 
-    def _absent(self) -> list[int]:
+    def _may_return(self) -> list[int]:
         return sorted(set(self._cluster.lost) - self._cluster.abandoned)
 
     def _revive(self, device: int) -> None:
         self._faults.note("revived", f"device {device}")
-        self._cluster.machine_of(device).revive(device)
+        self._cluster.revive(device)
 
     async def lift_guards(self) -> None:
         """Bring back the dead devices that automatic repair must not replace, until cancelled."""

@@ -77,7 +77,7 @@ class HealthWatch(Activity):
             yield f"devices {dead} are dead, and the count of copies is {count}"
 
     def _dead(self, fleet: Mapping[str, Any]) -> set[int]:
-        return {device["device"] for device in fleet["devices"]} & set(self._run.cluster.lost)
+        return {device["device"] for device in fleet["devices"]} & self._run.cluster.absent
 
 
 def status_of(cluster: Cluster) -> dict[str, Any]:

@@ -102,7 +102,7 @@ class Operators:
         """Remove the dead devices that are marked out or have no weight; return as `wait` does."""
         rings = self._cluster.newest
         weightless = {number for number, device in rings.intended.items() if not device.weight}
-        failed = sorted((rings.out | weightless).intersection(self._cluster.lost))
+        failed = sorted((rings.out | weightless).intersection(self._cluster.absent))
         self._cluster.abandoned.update(failed)
         for number in failed:
             await self._insist(f"remove dead {number}", _remove(number))
@@ -190,11 +190,11 @@ class Operators:
         cluster = self._cluster
         if cluster.newest.file.joined <= 1:
             return  # it must step back by itself
-        for number in sorted(cluster.placement.arriving.intersection(cluster.lost)):
+        for number in sorted(cluster.placement.arriving.intersection(cluster.absent)):
             if any(REPLACEMENT_ADVICE in str(reason) for reason in self._obstacles()):
                 cluster.faults.note("operator", f"bring back {number}")
                 cluster.abandoned.discard(number)
-                cluster.machine_of(number).revive(number)
+                cluster.revive(number)
 
     def _obstacles(self, keys: Sequence[str] = ("rings_wait", "repair")) -> list[object]:
         """Return what the keepers say that they are waiting for."""
@@ -229,7 +229,7 @@ class _ChangeTimer:
         if rings != self._rings or file.stage is Stage.REST or cluster.down:
             self._rings, self._began_s = rings, now_s
         awaited = cluster.newest.devices.keys() - cluster.newest.out
-        patience_s = PATIENCE_S if awaited & set(cluster.lost) else 0
+        patience_s = PATIENCE_S if awaited & cluster.absent else 0
         return now_s - self._began_s > CHANGE_S_MAX + patience_s
 
 

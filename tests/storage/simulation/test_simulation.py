@@ -213,6 +213,27 @@ def test_a_device_that_returns_after_its_removal_is_not_counted() -> None:
     run_seeded(0, main)
 
 
+def test_a_device_that_its_dead_machine_never_started_is_down() -> None:
+    faults = FaultInjector(random.Random(0), OPERATED.devices_of_all, lambda who, what: None)
+    faults.is_quiet = True
+    cluster = Cluster(OPERATED, random.Random(0), faults)
+
+    async def main() -> None:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(cluster.run)
+            await trio.sleep(SETTLE_S)
+            machine = cluster.machine_of(3)
+            machine.pull_out(3)  # the rings still name it
+            machine.die()
+            assert cluster.down == {3}
+            await Quiet(cluster, Checker(), None)._check_ledger()  # raises if it waits for it
+            cluster.revive(3)
+            assert machine in cluster.alive
+            nursery.cancel_scope.cancel()
+
+    run_seeded(0, main)
+
+
 def test_a_missing_payload_is_excused_only_on_a_dead_device() -> None:
     faults = FaultInjector(random.Random(0), OPERATED.devices_of_all, lambda who, what: None)
     machine = Cluster(OPERATED, random.Random(0), faults).machine_of(0)
