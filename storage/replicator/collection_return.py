@@ -190,11 +190,9 @@ class CollectionReturn:
         if theirs is None or theirs.generation < record.generation:
             if not await self._has_failed(kind, name_hash, record):
                 return False  # the replicator brings it there from the other voters
-            # A failed creation has no rows. With rows, this may be the last copy of a listing.
-            return not (
-                await self._lacking(voter, record.id)
-                or await self._lacking(voter, versions_id(record.id))
-            )
+            if theirs is None or theirs.id != record.id:
+                return await self._is_empty(voter, record)
+            record = theirs  # an account's next generation has the same rows
         has_ended = theirs.generation > record.generation or not theirs.alive
         keeps_rows = kind is Collections.ACCOUNTS and self._store.features.is_active(KEPT_LISTINGS)
         if theirs.id != record.id or (has_ended and not keeps_rows):
@@ -226,6 +224,15 @@ class CollectionReturn:
                 with self._epochs.request():
                     await self._store.relist(record, name, written, newest)
         return has_all
+
+    async def _is_empty(self, voter: Replica, record: Record) -> bool:
+        """Tell a failed creation from what may be the last copy of a listing or a shard map."""
+        if isinstance(record, ContainerRecord) and record.alive and is_retired(record):
+            return False
+        return not (
+            await self._lacking(voter, record.id)
+            or await self._lacking(voter, versions_id(record.id))
+        )
 
     async def _exists(self, account: str, container: str) -> bool:
         """Tell whether a container exists; its deleted row may have been reclaimed already."""

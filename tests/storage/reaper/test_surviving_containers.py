@@ -168,6 +168,25 @@ async def test_a_device_that_leaves_hands_on_the_rows(env, is_created_again):
     assert await env.devices[left].replica.read(reads.ACCOUNT, name_hash) is None
 
 
+async def test_a_device_that_leaves_drops_a_failed_creation_that_kept_the_rows(env):
+    name_hash, row = env.hasher(ACCOUNT), (await rows(env))[0]
+    deleted, now = await env.store.accounts.newest(name_hash), env.clock.now()
+    failed = deleted._replace(generation=deleted.generation + 1, created=now, changed=now)
+    assert failed.alive
+    left = min(env.devices.keys() - {*voters(env), *container_voters(env)})
+    local, env.placement.epoch = env.devices[left].replica, 1
+    await local.take([PutAccount(name_hash, failed)], 5.0)
+    for name in ("old", "gone"):
+        await local.take([PutRow(name_hash, name_hash, failed.id, name, row)], 5.0)
+    for number in voters(env):
+        await replace_row(env, number, None)
+    for _ in range(4):
+        await forget(env, left)
+    assert await rows(env) == [row] * 3
+    assert await local.read(reads.ACCOUNT, name_hash) is None
+    assert await env.store.accounts.newest(name_hash) == deleted
+
+
 async def test_during_an_upgrade_it_creates_the_same_record_as_older_nodes(env):
     deleted = await env.store.accounts.newest(env.hasher(ACCOUNT))
     env.store.features = FixedFeatures((KEPT_LISTINGS,))

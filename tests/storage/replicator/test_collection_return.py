@@ -10,6 +10,7 @@ from storage.duties.duty import free_duty
 from storage.model.container import ContainerRecord
 from storage.model.listing import Query
 from storage.model.mutation import DropCollection, Mutation, PutContainer, PutRow, WithdrawRow
+from storage.model.shards import Shard, ShardMap, with_map
 from storage.model.sums import TABLE, Sum, read_sum
 from storage.model.version_rows import VersionQuery
 from storage.placement.epochs import Epochs
@@ -275,3 +276,20 @@ async def test_the_last_copy_of_a_listing_with_rows_stays(former, autojump_clock
         drop = DropCollection(name_hash, former.container.latest)
         await former.devices[number].replica.take([drop], 5)
     assert await is_kept(former)
+
+
+async def test_the_last_copy_of_a_shard_map_stays(autojump_clock):
+    """A bucket that was split has no rows of its own, and so looks like a failed creation."""
+    async with memory_store(devices=4, replicas=4) as env:
+        await env.store.create_container("a", "c", {})
+        owner, container = (env.hasher("a"), env.hasher("a", "c")), await container_of(env)
+        shards = ShardMap((Shard(b"", 1), Shard(b"m", 2)), next_number=3)
+        root = with_map(container, shards, env.clock.now())
+        await trio.sleep(1)
+        left, env.placement.epoch = leave(env), 1
+        local = env.devices[left].replica
+        await local.take([PutContainer(*owner, root, is_decided=True)], 5)
+        for number in env.placement.container(owner[1]):
+            await env.devices[number].replica.take([DropCollection(owner[1], container.latest)], 5)
+        await forget(env, left)
+        assert await local.read(reads.CONTAINER, owner[1]) == root
