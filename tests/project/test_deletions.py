@@ -48,6 +48,24 @@ CALLERS = {
         "proxy/multipart/parts.py": "parts that a client deleted or replaced",
         "proxy/objects/tier_objects.py": "the tier object of a replaced or refused record",
     },
+    "reclaimer.release": {"proxy/multipart/multipart.py": "the parts of an aborted upload"},
+    "partreclaimer.release": {"reaper/due.py": "the parts of an object that a client deleted"},
+    "tiers.reclaim": {"reaper/due.py": "the tier object of an object that a client deleted"},
+    "discard_parts": {
+        "importer/copier.py": "a copy's own parts, before it starts again",
+        "importer/version_copy.py": "a copy's own parts, after it has failed",
+    },
+    "deletions.expire": {"proxy/store.py": "the engine itself"},
+    "deletions.reclaim": {
+        "reaper/due.py": "a tombstone",
+        "sites/versions.py": "a tombstone whose version the primary has again",
+    },
+    "accounts.delete": {
+        "proxy/store.py": "the engine itself",
+        "swift/app.py": "a request",
+        "sites/mirror.py": "the primary has deleted it",
+    },
+    "containers.delete": {"proxy/store.py": "the engine itself", "swift/app.py": "a request"},
 }
 ENGINE_DELETIONS = {
     "delete_object",
@@ -58,8 +76,6 @@ ENGINE_DELETIONS = {
     "delete_prefix",
     "deletions.delete",
 }
-# These packages carry out requests and users' rules, or manage objects of their own.
-CLIENTS = ("auth/", "importer/", "s3/", "services/", "swift/", "volume/")
 ENGINE_CALLERS = {
     "proxy/store.py": "the engine itself",
     "proxy/objects/mass_deletion.py": "the engine itself",
@@ -69,6 +85,30 @@ ENGINE_CALLERS = {
     "sites/mirror.py": "the primary has deleted it",
     "sites/stored_keys.py": "the primary has deleted it",
     "fleet/move_orders.py": "a finished order",
+    "auth/access_keys.py": "a request",
+    "importer/catalog.py": "its own record of an import",
+    "importer/deletions.py": "its own notes",
+    "importer/unlisted.py": "its own notes",
+    "importer/fall_through.py": "a request",
+    "importer/names.py": "the operator's --delete",
+    "s3/buckets.py": "a request, and the empty container of a refused CreateBucket",
+    "s3/configuration.py": "a document that was replaced or deleted",
+    "s3/iam/store.py": "a request",
+    "s3/lifecycle/worker.py": "a user's rule",
+    "s3/names.py": "the claim on a bucket's name",
+    "s3/objects/delete.py": "a request",
+    "s3/objects/multi_delete.py": "a request",
+    "s3/replication/deferred.py": "its own notes",
+    "services/account.py": "a service's request",
+    "swift/absence.py": "a request",
+    "swift/bulk/delete.py": "a request",
+    "swift/containers.py": "a request",
+    "swift/slo_delete.py": "a request",
+    "swift/sync/notes.py": "its own notes",
+    "swift/sync/receiving.py": "another cluster's request",
+    "swift/versions/versions.py": "a request",
+    "swift/writes.py": "a request",
+    "volume/hosting/objects.py": "the objects of volumes, whose proofs the design page lists",
 }
 
 
@@ -114,11 +154,7 @@ def test_a_destructive_call_has_no_other_callers(call):
 
 @pytest.mark.smoke
 def test_background_work_does_not_delete_through_the_engine():
-    callers = {
-        name
-        for name, calls in calls_by_module().items()
-        if calls & ENGINE_DELETIONS and not name.startswith(CLIENTS)
-    }
+    callers = {name for name, calls in calls_by_module().items() if calls & ENGINE_DELETIONS}
     assert callers == set(ENGINE_CALLERS), "pass a candidate and a proof to Collector.collect"
 
 
