@@ -140,7 +140,7 @@ class ContainerMover:
                 return False
         resting = [one for one in containers if one.move is None]
         if resting:
-            # The bucket begins alone, because until then it can still be deleted and replaced.
+            # A bucket that moves begins alone: until then, it can still be deleted and replaced.
             await self._note_move(resting[:1], lambda _: Move(Stage.SOON, order.policy))
             return True
         stage = next(one for one in Stage if any(_is_at(found, one) for found in containers))
