@@ -2,12 +2,13 @@
 
 When a reader or the auditor finds a damaged payload, the device sets it aside and enters the record
 into its ledger. The partition counts as short until the payload is back. This module works through
-those entries. A straggler that got a record without its payload has such an entry, too.
+those entries. A straggler that got a record without its payload has such an entry, too. If no voter
+has the payload, it is looked for in the trash.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -19,8 +20,10 @@ from storage.duties.copying import copy_record
 from storage.duties.duty import Duty
 from storage.duties.failures import isolate
 from storage.duties.worker_pool import work_off, workers_for
-from storage.model.object import outranks
+from storage.model.object import Where, object_prefix, outranks
 from storage.placement.voters import Placement
+from storage.proxy.agreement.quorum import majority
+from storage.proxy.payloads.copying import set_aside
 from storage.replica import reads
 from storage.replica.interface import Replica
 from storage.replica.latencies import Latencies
@@ -63,6 +66,7 @@ class DamageRepair:
         replicas: all devices of the cluster.
         local: the device.
         duty: is charged for what is moved.
+        restore: restores what is needed of a name, given its hash, from the trash of any device.
     """
 
     def __init__(
@@ -73,7 +77,9 @@ class DamageRepair:
         local: LocalReplica,
         duty: Duty,
         latencies: Latencies | None = None,
+        restore: Callable[[bytes], Awaitable[bool]] | None = None,
     ) -> None:
+        self._restore = restore
         self._latencies = (latencies or Latencies(replicas, {})).payloads
         self._clock = clock
         self._placement = placement
@@ -122,14 +128,23 @@ class DamageRepair:
     async def _mend(self, damage: Damage) -> bool:
         """Copy a record with its payload from the fastest voter that has it undamaged."""
         policy, name_hash = damage.policy, damage.name_hash
-        for number in self._latencies.fastest_first(self._placement.object(policy, name_hash)):
+        voters = self._placement.object(policy, name_hash)
+        hollow_count = int(self._local.number in voters)
+        for number in self._latencies.fastest_first(voters):
             if number == self._local.number or number not in self._replicas:
                 continue
             source, meter = self._replicas[number], self._latencies.meter(number)
             with isolate(f"the object with hash {name_hash.hex()} on device {number}"):
                 _, copies = await read_bundle(source, policy, [name_hash])
                 for copy in copies:
-                    if copy.record.version_id != damage.version_id or copy.is_hollow:
+                    if copy.record.version_id != damage.version_id:
+                        continue
+                    if copy.is_hollow:
+                        hollow_count += 1
+                        if copy.record.location.where == Where.INLINE:
+                            # The trash is used only once the voters know of their damage.
+                            prefix = object_prefix(policy, name_hash)
+                            await set_aside(source, prefix, copy.record.write_id)
                         continue
                     if await self._is_outdated(policy, copy):
                         continue
@@ -137,6 +152,10 @@ class DamageRepair:
                         copy, policy, source, self._local, self._duty, meter=meter
                     ):
                         return True
+        # A search asks every device, so an outage alone must not start one for each damage.
+        if self._restore is not None and hollow_count >= majority(len(voters)):
+            with isolate(f"the trashed copies of the object with hash {name_hash.hex()}"):
+                return await self._restore(name_hash)
         return False
 
     async def _is_outdated(self, policy: int, copy: Copy) -> bool:

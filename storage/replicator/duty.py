@@ -89,7 +89,13 @@ class ReplicationDuty:
         }
         self._repairs = {
             number: DamageRepair(
-                world.clock, node.placement, node.replicas, device.replica, duty, node.latencies
+                world.clock,
+                node.placement,
+                node.replicas,
+                device.replica,
+                duty,
+                node.latencies,
+                self._restore,
             )
             for number, device in node.devices.items()
         }
@@ -122,6 +128,10 @@ class ReplicationDuty:
         while True:
             await self._duty.catch_up(repair_page)
             await rest(self._settings.keeper_interval_s)
+
+    async def _restore(self, name_hash: bytes) -> bool:
+        with self._node.epochs.request():
+            return await self._node.store.trash.restore_name(name_hash)
 
     async def _replicate_devices(self) -> None:
         """Compare devices with their peers, more often while one is being filled or emptied."""

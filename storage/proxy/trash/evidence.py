@@ -7,6 +7,7 @@ of them may be the bug.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import NamedTuple
@@ -14,7 +15,7 @@ from typing import NamedTuple
 from storage.model.container import ContainerRecord, is_same_stage
 from storage.model.errors import ObjectMissingError
 from storage.model.fragments import map_of
-from storage.model.object import FORWARDED, ObjectRecord
+from storage.model.object import FORWARDED, ObjectRecord, Where
 from storage.model.reserved import (
     bucket_of_hidden,
     bucket_of_parts,
@@ -37,15 +38,17 @@ from storage.replica import reads
 
 
 class Gap(NamedTuple):
-    """The place where a needed record is missing.
+    """The place where a needed record, or only its payload, is missing.
 
     Attributes:
         container: with the policy in which the name lives; None if a hidden container was deleted.
         deleted: the timestamp of the inferred deletion; zero if it left no tombstone.
+        damaged: the voters' record, if they lack only its payload.
     """
 
     container: ContainerRecord | None
     deleted: bytes
+    damaged: ObjectRecord | None = None
 
 
 class Evidence:
@@ -65,13 +68,17 @@ class Evidence:
             return Gap(None, ZERO) if is_replaced and await self._has_owner(record) else None
         home, records = await self._locate(container, record.name)
         versions = [one for one in records if one.version_id == record.version_id]
+        voter_count = len(self._writes.name(home, record.name).voters)
+        if damaged := _find_damaged(versions, record.payload_id, majority(voter_count)):
+            is_needed = damaged.container_id == container.id and await self._is_current(container)
+            return Gap(home, ZERO, damaged) if is_needed else None
         tombstones = [one for one in versions if is_trashed_by(record, one)]
         deleted = max((one.changed for one in tombstones), default=ZERO)
         if not all(one in tombstones or _is_outdated(one, record, deleted) for one in versions):
             return None
         if not is_replaced:
             # A failed write may be listed for a while. It must not replace an acknowledged one.
-            has_failed = len(versions) >= blocking(len(self._writes.name(home, record.name).voters))
+            has_failed = len(versions) >= blocking(voter_count)
             is_needed = not (tombstones or has_failed) and await self._is_listed(container, record)
         elif bucket_of_hidden(container.name):
             # Only its tombstone shows that an upload was not restored and then aborted.
@@ -227,6 +234,17 @@ class Evidence:
         versions = sorted({one.version_id for one in records if matches(one)})
         agreed = [await self._engine.object(container.local, name, one) for one in versions]
         return [one for one in agreed if one is not None and matches(one)]
+
+
+def _find_damaged(
+    records: Sequence[ObjectRecord], payload_id: bytes, needed: int
+) -> ObjectRecord | None:
+    """Return the record of a payload that `needed` voters share, if no voter has it intact."""
+    copies = [one for one in records if one.is_data and one.payload_id == payload_id]
+    if any(one.location.where != Where.DAMAGED for one in copies):
+        return None
+    counts = Counter(one.changed for one in copies)
+    return next((one for one in copies if counts[one.changed] >= needed), None)
 
 
 def _shows(row: Row, expected: Row) -> bool:

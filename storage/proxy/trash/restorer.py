@@ -1,4 +1,4 @@
-"""Finds a missing record or fragment in the trash of any device, and puts it back."""
+"""Finds a missing record, payload or fragment in the trash of any device, and puts it back."""
 
 from __future__ import annotations
 
@@ -101,7 +101,9 @@ class Restorer:
     async def _fill(self, gap: Gap, entry: TrashEntry, record: ObjectRecord) -> bool:
         names = record.account, record.container, record.name
         container = gap.container or await ensure_container(self._engine, *names[:2], entry.policy)
-        if entry.is_replaced:
+        is_reissued = entry.is_replaced and gap.damaged is None
+        record = gap.damaged or record  # it may have been amended since the copy was trashed
+        if is_reissued:
             # Only the inferred deletion is outranked: whatever a client writes after it still wins.
             later = int.from_bytes(max(gap.deleted, record.changed)) + 1
             record = reissued(record, Timestamp(later.to_bytes(TIMESTAMP_SIZE_BYTES)))
@@ -113,10 +115,10 @@ class Restorer:
         )
         if not holders:
             return False
-        _report("record", record)
+        _report("payload" if gap.damaged else "record", record)
         if container.policy != name.policy:
             await self._move(name, container, record, holders, is_listed=is_listed)
-        if entry.is_replaced:
+        if is_reissued:
             await self._listing_repair.relist(
                 container, record.name, [record.created], record.changed
             )
