@@ -153,7 +153,9 @@ class FallThrough:
         if versioned is Versioning.OFF:
             try:
                 return Deletion(
-                    await self.delete_version(container, name, NULL_VERSION, condition, False)
+                    await self.delete_version(
+                        container, name, NULL_VERSION, condition, False, marked
+                    )
                 )
             except VersionMissingError:
                 if condition is not None:
@@ -174,11 +176,15 @@ class FallThrough:
         version: bytes,
         condition: Condition | None,
         bypass_governance: bool,
+        marked: Mapping[str, str] | None,
     ) -> ObjectRecord:
         """Delete a version for good, on whichever side it is. The source is never changed."""
         store = self._store
+        delete_stored = partial(
+            store.delete_version, container.local, name, version, condition, marked=marked
+        )
         if isinstance(condition, IfNoncurrent):  # only the devices can check it, so it must be here
-            deleted = await store.delete_version(container.local, name, version, condition)
+            deleted = await delete_stored()
             await self._deletions.add(container, name, version)
             return deleted
         record = await self.find(container, name, version)
@@ -195,9 +201,7 @@ class FallThrough:
         for _ in range(ATTEMPTS_MAX):
             stored = await store.trace_object(container, name, version)
             if record.changed != ZERO or (stored is not None and stored.is_visible):
-                return await store.delete_version(
-                    container.local, name, version, condition, bypass_governance=bypass_governance
-                )
+                return await delete_stored(bypass_governance=bypass_governance)
             # The tombstone stops a copy that is under way.
             graft = Graft(version, record.created, record.written, _changed(stored))
             await store.migration.carry_if_new(container, name)

@@ -60,6 +60,7 @@ class Imports(Protocol):
         version: bytes,
         condition: Condition | None,
         bypass_governance: bool,
+        marked: Mapping[str, str] | None,
     ) -> ObjectRecord: ...
 
     async def record_deletion(self, container: ContainerRecord, name: str, version: bytes) -> None:

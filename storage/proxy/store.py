@@ -553,7 +553,7 @@ class Store:
             container = await self.moves.current(container)
         if container.is_importing:
             return await self._imports_of(container).delete_version(
-                container, name, version, condition, bypass_governance
+                container, name, version, condition, bypass_governance, marked
             )
         return await change_at_home(
             self.deletions.delete_version,
