@@ -32,7 +32,7 @@ from storage.model.object import (
 )
 from storage.model.timestamp import ZERO, Timestamp, inverse
 from storage.model.trash import NAMES as TRASHED_NAMES
-from storage.model.trash import REPLACED
+from storage.model.trash import REPLACED, is_inferred
 from storage.model.trash import TABLE as TRASH
 
 SUMMARY: Final = b"\0"
@@ -157,11 +157,17 @@ def read_standing(snapshot: Snapshot, prefix: bytes, *, sees_trash: bool = True)
         standing = Standing(newest(snapshot, prefix), int.from_bytes(marks), Timestamp(latest))
     if sees_trash and standing.head is None:
         # If there is a tombstone, only an inferred deletion can be the reason for the absence.
-        start = TRASHED_NAMES + prefix[POLICY_SIZE_BYTES:] + (REPLACED if standing.marks else b"")
-        trashed = snapshot.seek(TRASH, start)
-        if trashed is not None and trashed[0].startswith(start):
+        kind = REPLACED if standing.marks else b""
+        if _is_in_trash(snapshot, prefix, kind):
             return Standing(None, IN_TRASH, standing.latest)
     return standing
+
+
+def _is_in_trash(snapshot: Snapshot, prefix: bytes, kind: bytes = b"") -> bool:
+    """Return whether the trash has a record of a name; by default one of either kind."""
+    start = TRASHED_NAMES + prefix[POLICY_SIZE_BYTES:] + kind
+    trashed = snapshot.seek(TRASH, start)
+    return trashed is not None and trashed[0].startswith(start)
 
 
 def is_alone(snapshot: Snapshot, prefix: bytes, record: ObjectRecord) -> bool:
@@ -186,6 +192,15 @@ def find_version(snapshot: Snapshot, prefix: bytes, version_id: bytes) -> Object
         DamagedError: a record, or the proof that there is none, failed its check.
     """
     return find_behind(snapshot, prefix, newest(snapshot, prefix), version_id)
+
+
+def find_version_or_trash(
+    snapshot: Snapshot, prefix: bytes, version_id: bytes
+) -> tuple[ObjectRecord | None, bool]:
+    """Return the result of `find_version`, and whether the version may be in the trash."""
+    record = find_version(snapshot, prefix, version_id)
+    is_missing = record is None or is_inferred(record)
+    return record, is_missing and _is_in_trash(snapshot, prefix)
 
 
 def find_behind(

@@ -16,7 +16,7 @@ from atoll.world import World
 from storage.model.account import AccountRecord
 from storage.model.container import ContainerRecord
 from storage.model.errors import ContainerNotEmptyError, StoreError, UnavailableError
-from storage.model.features import BUCKET_IDS, PACKS, SITE_MARKS
+from storage.model.features import BUCKET_IDS, PACKS, SITE_MARKS, TRASH
 from storage.model.listing import Entry, Query
 from storage.model.object import FRAGMENTS, NULL_VERSION, PAYLOAD, STORED_SIZE, TIER, ObjectRecord
 from storage.model.path import PathHasher
@@ -139,6 +139,7 @@ class Store:
         self._mass_deletion = MassDeletion(records, self.deletions)
         self.trash = Restorer(self, records, self.migration)
         records.registers.restore = self.trash.restore_name
+        records.registers.has_trash = lambda: self.features.is_active(TRASH)
         self.payloads.restore = self.trash.restore_fragments
         self._listing_repair = ListingRepair(
             records, self.trash.restore_name, lambda: self.features.is_active(SITE_MARKS)

@@ -75,6 +75,7 @@ from storage.model.versions import (
     Standing,
     decode_entry,
     find_version,
+    find_version_or_trash,
     newest,
     read_records,
     read_sight,
@@ -303,6 +304,11 @@ Args:
 
 VERSION = Read("version", find_version, (plain, plain), _MAYBE_OBJECT)
 """A version of a name, even if it is a tombstone."""
+
+VERSION_OR_TRASH = Read(
+    "version_or_trash", find_version_or_trash, (plain, plain), both(_MAYBE_OBJECT, plain)
+)
+"""`VERSION`, and whether that version may be in the trash. It needs the feature `trash`."""
 
 SIGHT = Read(
     "sight",

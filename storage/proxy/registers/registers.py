@@ -69,12 +69,14 @@ class Registers:
     Attributes:
         restore: is called with a name's hash and voters before the name counts as absent, if one
             of them has it in its trash.
+        has_trash: returns whether the feature `trash` is active.
     """
 
     def __init__(
         self, context: EngineContext, rows: Rows, ballots: Ballots, read_repair: ReadRepair
     ) -> None:
         self.restore: Callable[[bytes, Collection[int]], Awaitable[bool]] | None = None
+        self.has_trash: Callable[[], bool] = bool
         self._rows = rows
         self._read_repair = read_repair
         self._voters = context.voters
@@ -215,14 +217,20 @@ class Registers:
         Raises:
             UnavailableError: too few replicas answer, or accept a record that only some hold.
         """
-        prefix = name.prefix
-        found = await self._voters.read(
-            name.voters,
-            lambda replica: replica.read(reads.VERSION, prefix, version_id),
-            _are_alike,
-            skips_slow=True,
-        )
-        if _are_alike(list(found.values())):
+        prefix, has_trash, trashed_on = name.prefix, self.has_trash(), set[int]()
+
+        async def read(replica: Replica) -> ObjectRecord | None:
+            if not has_trash:
+                return await replica.read(reads.VERSION, prefix, version_id)
+            record, is_trashed = await replica.read(reads.VERSION_OR_TRASH, prefix, version_id)
+            if is_trashed:
+                trashed_on.add(replica.number)
+            return record
+
+        found = await self._voters.read(name.voters, read, _are_alike, skips_slow=True)
+        if trashed_on and self.restore is not None:
+            await self.restore(name.hash, name.voters)
+        elif _are_alike(list(found.values())):
             return next(iter(found.values()))
         return (await self._agree(name, version_id)).version
 
