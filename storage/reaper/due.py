@@ -9,7 +9,7 @@ row, the listing is checked (`storage.updater.unlisted`).
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from atoll.cluster_time import ClusterTime
@@ -18,10 +18,11 @@ from storage.device.transaction import PARTS_GRACE_S
 from storage.duties.failures import isolate
 from storage.model.due import Due, DueKind
 from storage.model.mutation import ClearDue
-from storage.model.object import POLICY_SIZE_BYTES, PREFIX_SIZE_BYTES
+from storage.model.object import POLICY_SIZE_BYTES, PREFIX_SIZE_BYTES, ObjectRecord
 from storage.model.tiers import TierObject
 from storage.model.timestamp import Timestamp, seconds
 from storage.placement.epochs import Epochs
+from storage.proxy.agreement.quorum import majority
 from storage.proxy.erasure.repair import RESENDS_MAX
 from storage.proxy.multipart.part_reclaim import PartReclaimer
 from storage.proxy.store import Store
@@ -136,13 +137,24 @@ async def _settle(due: Due, store: Store, replica: LocalReplica, report: DueRepo
         account, container_name, name, sent, upload_id = due.names
         resend_s_max = RESENDS_MAX * store.records.context.settings.write_deadline_s
         may_return = due.time_s - PARTS_GRACE_S <= seconds(sent) + resend_s_max
-        report.reclaimed += await PartReclaimer(store).release(
+        is_replaced = await _is_replaced(
+            due, store, account, container_name, lambda record: record.parts == upload_id
+        )
+        reclaimer = PartReclaimer(store)
+        free = reclaimer.release if is_replaced else reclaimer.reclaim
+        report.reclaimed += await free(
             account, container_name, name, upload_id, may_return=may_return
         )
         return True
     if due.kind == DueKind.RECLAIM_TIER:
         account, replaced, *fields = due.names
-        report.reclaimed += await store.tiers.reclaim(account, TierObject(*fields), replaced)
+        target = TierObject(*fields)
+        is_replaced = await _is_replaced(
+            due, store, account, target.owner_container, target.is_used_by
+        )
+        report.reclaimed += await store.tiers.reclaim(
+            account, target, replaced, is_inferred=not is_replaced
+        )
         return True
     if due.kind == DueKind.RECLAIM_OBJECT:
         is_settled = await _reclaim_tombstone(due, store)
@@ -153,6 +165,34 @@ async def _settle(due: Due, store: Store, replica: LocalReplica, report: DueRepo
         )
     report.reclaimed += is_settled
     return is_settled
+
+
+async def _is_replaced(
+    due: Due,
+    store: Store,
+    account: str,
+    container_name: str,
+    is_owner: Callable[[ObjectRecord], bool],
+) -> bool:
+    """Return whether a majority has replaced the record that owned parts or a tier object.
+
+    A deletion that was rolled back also leaves its entry, which must not bypass the trash.
+    """
+    context, prefix = store.records.context, due.subject[:PREFIX_SIZE_BYTES]
+    policy = int.from_bytes(prefix[:POLICY_SIZE_BYTES])
+    container = await store.recent_container(account, container_name)
+    if container is None or policy not in (container.policy, container.moved.policy):
+        return True  # its tombstones may be gone too, so only the proof can decide
+    voters = context.placement.object(policy, prefix[POLICY_SIZE_BYTES:])
+    answers = await context.voters.read(
+        voters, lambda replica: replica.read(reads.RECORDS, prefix), everyone=True
+    )
+    confirmations = sum(
+        any(seconds(record.changed) >= due.time_s - PARTS_GRACE_S for record in records)
+        and not any(map(is_owner, records))
+        for records in answers.values()
+    )
+    return confirmations >= majority(len(voters))
 
 
 async def _reclaim_tombstone(due: Due, store: Store) -> bool:

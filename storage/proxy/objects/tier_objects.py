@@ -83,13 +83,16 @@ class TierObjects:
             return
         raise OutcomeUnknownError(f"the record was not confirmed within {COMMIT_S_MAX:g} s")
 
-    async def reclaim(self, account: str, target: TierObject, replaced: bytes = b"") -> bool:
+    async def reclaim(
+        self, account: str, target: TierObject, replaced: bytes = b"", *, is_inferred: bool = False
+    ) -> bool:
         """Delete a tier object unless a record points to it; return whether it was deleted.
 
         Its writer must have finished, or be past `COMMIT_S_MAX`.
 
         Args:
             replaced: timestamp of the record that replaced the one that pointed to it, if known.
+            is_inferred: whether it goes to the trash; see `Collector.release`.
 
         Raises:
             UnavailableError: too few replicas answer to be sure.
@@ -100,7 +103,8 @@ class TierObjects:
         if container is None:
             return False
         _RECLAIMED.reached()
-        return await self._collector.release([HiddenObject(container, target.name, None)]) > 0
+        garbage = [HiddenObject(container, target.name, None)]
+        return await self._collector.release(garbage, is_inferred=is_inferred) > 0
 
     async def is_unused(self, account: str, target: TierObject, replaced: bytes = b"") -> bool:
         """Return whether no record points to a tier object; see `reclaim`."""
