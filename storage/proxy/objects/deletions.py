@@ -29,9 +29,11 @@ from storage.model.object import (
     tombstone,
 )
 from storage.model.timestamp import ZERO, Timestamp
+from storage.model.version_rows import version_row_name, versions_id
 from storage.model.versions import Sight
 from storage.placement.voters import of_hash
 from storage.proxy.agreement.ballots import Ballot
+from storage.proxy.agreement.quorum import majority
 from storage.proxy.engine import Condition, Deletion, Versioning
 from storage.proxy.registers.agreement import Attempts
 from storage.proxy.registers.recorder import Judge, null_id
@@ -92,7 +94,11 @@ class Deletions:
         if is_off:
             # Without a round, two concurrent deletions of one object could cause two events.
             is_exact = is_exact or condition is not None or has_listeners(container)
-            await self._remove_null(target, judge, marked, is_exact=is_exact)
+            try:
+                await self._remove_null(target, judge, marked, is_exact=is_exact)
+            except ObjectMissingError:
+                await self._finish_interrupted(target, NULL_VERSION)
+                raise
             return Deletion(found[-1] if found else None)
         is_null = versioned is Versioning.SUSPENDED
         marker = self._marker(target, is_null=is_null, system=marked)
@@ -118,15 +124,53 @@ class Deletions:
             if condition is not None:
                 condition(held)
 
-        return await self._bury(
-            self._writes.target(container, name),
-            version,
-            judge,
-            is_exact=condition is not None,
-            keeps_current=isinstance(condition, IfNoncurrent),
-            authority=Authority.BYPASS if bypass_governance else Authority.CLIENT,
-            marked=marked,
+        target = self._writes.target(container, name)
+        try:
+            return await self._bury(
+                target,
+                version,
+                judge,
+                is_exact=condition is not None,
+                keeps_current=isinstance(condition, IfNoncurrent),
+                authority=Authority.BYPASS if bypass_governance else Authority.CLIENT,
+                marked=marked,
+            )
+        except VersionMissingError:
+            await self._finish_interrupted(target, version)
+            raise
+
+    async def _finish_interrupted(self, target: Target, version: bytes) -> None:
+        """Write the rows of an earlier deletion that stored only its tombstone.
+
+        The keeper would do that later, but a client whose retry is answered expects the quota to
+        be free. The rows get the tombstone's timestamp, so they cannot hide a later write.
+        """
+        if version == NULL_VERSION and not await self._may_be_listed(target):
+            return
+        sight = await self._recorder.see(target, version)
+        grave, head = sight.version, sight.standing.head
+        if grave is None or grave.is_visible or grave.container_id != target.container.id:
+            return
+        if grave.is_null:
+            newest = grave.changed if head is None else max(grave.changed, head.changed)
+            await self._writes.list(target, [target.rows.current(head, newest)])
+        elif await self._may_be_listed(target, grave.created):
+            was_head = head is None or head.created < grave.created
+            rows = _rows_of_deletion(target, grave, head, grave.changed, was_head=was_head)
+            await self._writes.list(target, rows)
+
+    async def _may_be_listed(self, target: Target, created: Timestamp | None = None) -> bool:
+        """Return false if a majority has no living row of a name, or of its version of a time."""
+        owner_id, name = _listing_id(target), target.object_name
+        if created is not None:
+            owner_id, name = versions_id(owner_id), version_row_name(name, created)
+        rows = await self._voters.read(
+            target.container_voters,
+            lambda replica: replica.read(reads.ROW, owner_id, name),
+            skips_slow=True,
         )
+        unlisted = sum(row is None or row.deleted for row in rows.values())
+        return unlisted < majority(len(target.container_voters))
 
     async def expire(
         self, container: ContainerRecord, name: str, version: bytes, write_id: bytes
@@ -235,15 +279,14 @@ class Deletions:
         The row then predicts that the object exists, which saves a read from other nodes. If the
         row is outdated, the only harm is a needless tombstone.
         """
-        voters, route = self._voters, target.route
+        voters = self._voters
         if target.container.is_moving or voters.first_local(target.name.voters) is not None:
             return False
         replica = voters.first_local(target.container_voters)
         if replica is None:
             return False
-        owner_id = target.container.id if route is None else route.locations[0].id
         try:
-            row = await replica.read(reads.ROW, owner_id, target.object_name)
+            row = await replica.read(reads.ROW, _listing_id(target), target.object_name)
         except ReplicaFailedError:
             return False
         return row is not None and not row.deleted
@@ -318,6 +361,11 @@ class Deletions:
         return found[-1]
 
 
+def _listing_id(target: Target) -> bytes:
+    """Return the id of the container or shard that has a name's rows."""
+    return target.container.id if target.route is None else target.route.locations[0].id
+
+
 def _is_current(sight: Sight, held: ObjectRecord) -> bool:
     head = sight.standing.head
     return head is not None and head.write_id == held.write_id
@@ -329,12 +377,24 @@ def _uncover(
     """Return the current version after a deletion, and the listing rows that change with it."""
     is_head = _is_current(sight, held)
     left = sight.following if is_head else sight.standing.head
+    return left, _rows_of_deletion(target, held, left, timestamp, was_head=is_head)
+
+
+def _rows_of_deletion(
+    target: Target,
+    deleted: ObjectRecord,
+    left: ObjectRecord | None,
+    timestamp: Timestamp,
+    *,
+    was_head: bool,
+) -> list[PutRow]:
+    """Return the rows that change if a version is deleted, and `left` is current afterwards."""
     newest = ZERO if left is None else left.changed
-    if is_head:
+    if was_head:
         newest = max(timestamp, newest)
     # The current row is written even if another version was current: if that is not listed yet, the
     # name's row would still show the deleted one.
-    rows = [target.rows.removed(held.created, timestamp), target.rows.current(left, newest)]
-    if is_head and left is not None and not has_version_row(left):
+    rows = [target.rows.removed(deleted.created, timestamp), target.rows.current(left, newest)]
+    if was_head and left is not None and not has_version_row(left):
         rows.append(target.rows.removed(left.created, timestamp))
-    return left, rows
+    return rows

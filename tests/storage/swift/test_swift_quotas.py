@@ -1,8 +1,12 @@
 """Quotas: who sets them, how they are shown, and what a client is told who would pass one."""
 
+from unittest.mock import patch
+
 import pytest
 
-from tests.storage.swift.swift_harness import Client, Swift
+from storage.model.errors import OutcomeUnknownError
+from storage.proxy.registers.writes import Writes
+from tests.storage.swift.swift_harness import Client, Swift, swift_api
 
 OLD = "x_account_meta_quota_bytes"
 
@@ -79,3 +83,16 @@ async def test_resellers_are_held_to_no_accounts_quota(swift: Swift, tester: Cli
     assert (await root("PUT", "c", "o", body=b"123456")).status == 201
     assert (await root("PUT", "small", "o", body=b"12")).status == 413
     assert (await tester("PUT", "c", "p")).status == 413  # on the same connection, by another
+
+
+async def test_the_retry_of_an_interrupted_delete_frees_the_quota(autojump_clock):
+    async with swift_api(devices=4, replicas=1) as swift:
+        tester, statuses = swift.clients["test:tester"], []
+        await tester("PUT", "c", x_container_meta_quota_count="1")
+        for name in "abcd":
+            assert (await tester("PUT", "c", name)).status == 201
+            with patch.object(Writes, "_follow", side_effect=OutcomeUnknownError("killed")):
+                statuses.append((await tester("DELETE", "c", name)).status)
+            assert (await tester("DELETE", "c", name)).status == 404
+        assert 503 in statuses
+        assert (await tester("DELETE", "c")).status == 204
