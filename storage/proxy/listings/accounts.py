@@ -51,6 +51,8 @@ from storage.replica import reads
 from storage.replica.reads import Debt
 
 DEBTS_PAGE = 256
+RECOUNTED_MAX = 32
+"""Bounds the cost of refusing a write to an account with many containers."""
 SHARD_REST_MS = 13_000
 """A shard must rest this much longer, because each report counts all shards of its container."""
 _LAST_RESERVED = RESERVED_PREFIX + "\U0010ffff"
@@ -159,23 +161,38 @@ class Accounts:
         await self._collect(self._hasher(record.name))
         return await list_merged(self._voters, *self._rows(record), query)
 
-    async def counters_by_policy(self, record: AccountRecord) -> dict[int, Counters]:
+    async def counters_by_policy(
+        self, record: AccountRecord, *, confirmed_only: bool = False
+    ) -> dict[int, Counters]:
         """Return an account's counters by storage policy. Their digests are meaningless.
 
         Objects count in the policy of their container, and bytes in the policy that stores them.
+
+        Args:
+            confirmed_only: whether to leave out what only a minority has. Reports include that, so
+                the `RECOUNTED_MAX` containers with the latest reports are counted again.
         """
-        found: dict[int, Counters] = {}
-        marker = ""
+        counters: dict[int, Counters] = {}
+        latest: list[tuple[str, Row]] = []
+        marker, recounted = "", RECOUNTED_MAX if confirmed_only else 0
         while True:
             page = await self.entries_of(record, Query(marker=marker))
-            for name, row in page:
-                if row is not None:
-                    held = found.get(row.policy, Counters())
-                    found[row.policy] = held.replace(name.encode(), None, row)
-                    _move_tier_bytes(found, row)
+            latest += [(name, row) for name, row in page if row is not None]
+            latest.sort(key=lambda pair: pair[1].timestamp, reverse=True)
+            for name, row in latest[recounted:]:
+                _add_report(counters, name, row)
+            del latest[recounted:]
             if len(page) < LIMIT_MAX:
-                return found
+                break
             marker = page[-1].name
+
+        async def recount(name: str) -> None:
+            if container := await self._containers.find(record.name, name):
+                report = await self._row_of(container, ZERO, confirmed_only=True)
+                _add_report(counters, name, report)
+
+        await gather(recount, [name for name, _ in latest])
+        return counters
 
     def _rows(self, record: AccountRecord) -> tuple[Sequence[int], Owner]:
         name_hash = self._hasher(record.name)
@@ -359,11 +376,15 @@ class Accounts:
         if any(row is None or row._replace(timestamp=ZERO) != right for row in rows.values()):
             await self._send_report(account.name, name)
 
-    async def _row_of(self, record: ContainerRecord, now: Timestamp) -> Row:
+    async def _row_of(
+        self, record: ContainerRecord, now: Timestamp, *, confirmed_only: bool = False
+    ) -> Row:
         """Return a container's report. Shards, parts and tier objects count in their bucket."""
         if not record.alive:
             return Row(now, deleted=True, objects=0, policy=record.policy)
-        held, tiers = await self._containers.counters_with_tiers(record)
+        held, tiers = await self._containers.counters_with_tiers(
+            record, confirmed_only=confirmed_only
+        )
         extra = {f"{TIER_BYTES}{policy}": str(size) for policy, size in tiers.items() if size}
         extra = {MODIFIED: record.modified.hex(), **extra}
         return Row(now, False, held.objects, held.size_bytes, policy=record.policy, extra=extra)
@@ -497,8 +518,9 @@ def _bucket_of(debt: Debt) -> str:
     return bucket_of_payloads(name) or name
 
 
-def _move_tier_bytes(by_policy: dict[int, Counters], row: Row) -> None:
-    """Move the bytes of a container's tier objects from its own policy's counters to theirs."""
+def _add_report(by_policy: dict[int, Counters], name: str, row: Row) -> None:
+    """Add a container to its policy's counters, and the bytes of its tier objects to theirs."""
+    by_policy[row.policy] = by_policy.get(row.policy, Counters()).replace(name.encode(), None, row)
     for key, value in (row.extra or {}).items():
         if key.startswith(TIER_BYTES):
             for policy, sign in ((row.policy, -1), (int(key[len(TIER_BYTES) :]), 1)):

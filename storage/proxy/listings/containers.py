@@ -166,20 +166,29 @@ class Containers:
         return (await self.counters_with_tiers(record, collect))[0]
 
     async def counters_with_tiers(
-        self, record: ContainerRecord, collect: CollectRefunds | None = None
+        self,
+        record: ContainerRecord,
+        collect: CollectRefunds | None = None,
+        *,
+        confirmed_only: bool = False,
     ) -> tuple[Counters, dict[int, int]]:
-        """Return what `counters` does, and how many of the bytes are tier objects, by policy."""
+        """Return what `counters` does, and how many of the bytes are tier objects, by policy.
+
+        Args:
+            confirmed_only: whether to leave out what only a minority has; see `exact_counters`.
+        """
+        count = partial(self._reader.counters, confirmed_only=confirmed_only)
         await self._late_rows.flush()  # replicas that differ would have to count all their rows
-        own = await self._reader.counters(record, of_versions=False)
+        own = await count(record, of_versions=False)
         if is_reserved(record.name):
             return own, {}
-        size_bytes = own.size_bytes + (await self.version_counters(record)).size_bytes
+        size_bytes = own.size_bytes + (await count(record, of_versions=True)).size_bytes
         hidden = await self._payload_containers(record)
         if hidden and collect is not None:
             await collect(record.account, record.name)
         tiers: dict[int, int] = {}
         for container in hidden:
-            counters = await self._reader.counters(container, of_versions=False)
+            counters = await count(container, of_versions=False)
             size_bytes += counters.size_bytes
             if container.name != parts_of(record):
                 tiers[container.policy] = counters.size_bytes
@@ -196,9 +205,11 @@ class Containers:
                     raise
         return [container for container in containers if container is not None]
 
-    async def version_counters(self, record: ContainerRecord) -> Counters:
+    async def version_counters(
+        self, record: ContainerRecord, *, confirmed_only: bool = False
+    ) -> Counters:
         """Return the exact counters of a container's versions."""
-        return await self._reader.counters(record, of_versions=True)
+        return await self._reader.counters(record, of_versions=True, confirmed_only=confirmed_only)
 
     async def versions(
         self, record: ContainerRecord, query: VersionQuery, marked: bytes | None

@@ -28,7 +28,12 @@ _SAMPLED = Branch("rows: replicas differed, and samples of their counters agreed
 
 
 async def sampled_counters(
-    voters: Voters, numbers: Sequence[int], owner: Owner, needed: int | None = None
+    voters: Voters,
+    numbers: Sequence[int],
+    owner: Owner,
+    needed: int | None = None,
+    *,
+    confirmed_only: bool = False,
 ) -> Counters:
     """Return the counters of a collection as a majority has them.
 
@@ -36,6 +41,9 @@ async def sampled_counters(
     counters are read again until a majority has reported the same ones, not necessarily at the same
     time. Equal digests mean equal rows, and one of those replicas had each write that was
     acknowledged before the call.
+
+    Args:
+        confirmed_only: see `exact_counters`.
 
     Raises:
         UnavailableError: fewer replicas can be read than are needed, by default a majority.
@@ -63,7 +71,7 @@ async def sampled_counters(
                 _SAMPLED.reached()
                 return counters
         await trio.sleep(SAMPLE_PAUSE_S)
-    return await exact_counters(voters, numbers, owner, needed)
+    return await exact_counters(voters, numbers, owner, needed, confirmed_only=confirmed_only)
 
 
 async def _is_long(replica: Replica, owner: Owner) -> bool:

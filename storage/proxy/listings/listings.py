@@ -20,7 +20,7 @@ from storage.model.paging import (
     PAGE_ROWS_MAX,
     PageRequest,
 )
-from storage.model.row import Counters
+from storage.model.row import Counters, Row
 from storage.model.version_rows import VersionEntry, VersionQuery, list_versions, versions_id
 from storage.proxy.agreement.quorum import majority
 from storage.proxy.agreement.voters import Voters
@@ -156,7 +156,12 @@ async def _list(
 
 
 async def exact_counters(
-    voters: Voters, numbers: Sequence[int], owner: Owner, needed: int | None = None
+    voters: Voters,
+    numbers: Sequence[int],
+    owner: Owner,
+    needed: int | None = None,
+    *,
+    confirmed_only: bool = False,
 ) -> Counters:
     """Return the counters of a collection as a majority has them.
 
@@ -164,6 +169,10 @@ async def exact_counters(
     counted. A row that a majority has is copied to the others, up to `REPAIR_ROWS_MAX` rows at a
     time. A row that fewer have is not copied: it is not known yet whether it will be listed.
     The digest may then omit deleted rows.
+
+    Args:
+        confirmed_only: whether to return a lower bound. If no majority has a name's newest row,
+            the name then counts with the least that any replica has for it.
 
     Raises:
         UnavailableError: fewer than a majority can be read.
@@ -179,10 +188,11 @@ async def exact_counters(
         return next(iter(found.values()))
     readable, quorum = list(found), majority(len(numbers))
     with suppress(ReplicaFailedError):  # an older node has no sparse reads
-        return await _Census(voters, readable, owner, quorum).take(is_sparse=True)
+        return await _Census(voters, readable, owner, quorum, confirmed_only).take(is_sparse=True)
     while len(readable) >= needed:
         try:
-            return await _Census(voters, readable, owner, quorum).take(is_sparse=False)
+            census = _Census(voters, readable, owner, quorum, confirmed_only)
+            return await census.take(is_sparse=False)
         except ReplicaFailedError as error:
             readable.remove(error.device)
     raise UnavailableError(f"{len(readable)} of {len(numbers)} replicas can be read")
@@ -191,7 +201,15 @@ async def exact_counters(
 class _Census:
     """Counts the rows of replicas that differ."""
 
-    def __init__(self, voters: Voters, numbers: Sequence[int], owner: Owner, needed: int) -> None:
+    def __init__(
+        self,
+        voters: Voters,
+        numbers: Sequence[int],
+        owner: Owner,
+        needed: int,
+        confirmed_only: bool,
+    ) -> None:
+        self._confirmed_only = confirmed_only
         self._needed = needed
         self._voters = voters
         self._numbers = numbers
@@ -200,7 +218,7 @@ class _Census:
         self._room = REPAIR_ROWS_MAX
 
     async def take(self, *, is_sparse: bool) -> Counters:
-        """Return the counters over the newest row of each name that any replica has.
+        """Return the counters; see `exact_counters`.
 
         Raises:
             ReplicaFailedError: a replica cannot be read.
@@ -231,10 +249,12 @@ class _Census:
         counters = Counters()
         for name, rows in by_name(sources):
             newest = max(rows.values(), key=attrgetter("timestamp"))
-            counters = counters.replace(name, None, newest)
             lacking = [number for number in sources if rows.get(number) != newest]
             if len(sources) - len(lacking) < self._needed:
+                least = _least([rows.get(number) for number in sources])
+                counters = counters.replace(name, None, least if self._confirmed_only else newest)
                 continue
+            counters = counters.replace(name, None, newest)
             for number in lacking:
                 if self._room:
                     ask = PutRow(*self._owner, name.decode(), newest)
@@ -253,3 +273,9 @@ class _Census:
             pairs += [pair for pair in run.rows if not stop or pair[0] < stop]
             at = run.stop if run.stop and (not stop or run.stop < stop) else None
         return Source(lambda _: iter(pairs), lambda _: reversed(pairs))
+
+
+def _least(rows: Sequence[Row | None]) -> Row | None:
+    """Return the smallest of a name's rows, or None if some replica does not list the name."""
+    living = [row for row in rows if row is not None and not row.deleted]
+    return min(living, key=attrgetter("counted_size_bytes")) if len(living) == len(rows) else None

@@ -133,8 +133,11 @@ class ShardReader:
 
         return await self._confirmed(record, read) or []
 
-    async def counters(self, record: ContainerRecord, *, of_versions: bool) -> Counters:
-        """Return the exact counters of a container's objects, or of its versions."""
+    async def counters(
+        self, record: ContainerRecord, *, of_versions: bool, confirmed_only: bool = False
+    ) -> Counters:
+        """Return the counters of a container's objects or versions; see `sampled_counters`."""
+        count = partial(sampled_counters, confirmed_only=confirmed_only)
 
         async def read(root: ContainerRecord) -> Counters:
             locations = self._router.active(root)
@@ -144,7 +147,7 @@ class ShardReader:
             for batch in await for_each(batches(locations), partial(agreed_counters, self._voters)):
                 agreed |= batch
             rest = [location for location in locations if location.id not in agreed]
-            sampled = await for_each(rest, partial(self._read, root, ask=sampled_counters))
+            sampled = await for_each(rest, partial(self._read, root, ask=count))
             return reduce(Counters.add, [*agreed.values(), *sampled])
 
         return await self._confirmed(record, read) or Counters()

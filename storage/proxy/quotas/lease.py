@@ -137,11 +137,17 @@ class QuotaLease:
 
     async def _refuse_if_full(self, whole: Amount) -> None:
         """Raise QuotaExceededError only for what is stored, because clients do not retry it."""
-        room = self._room
-        if whole.objects <= room.objects and not whole.fits(room):
-            usage = await self._usages.find(self.scope, with_refunds=True)
-            room = usage.limit - usage.used
-        if not whole.fits(room):
+        available = self._room
+        if whole.size_bytes > available.size_bytes:
+            available = (await self._usages.find(self.scope, with_refunds=True)).available
+        if whole.fits(available):
+            return
+        # The usage includes running and interrupted writes, which may never take effect. Their
+        # slices are still in the table, so counting again helps only if those make the difference.
+        reserved = _sum((await self._tables.read(self.scope)).slices)
+        if whole.fits(available + reserved):
+            available = (await self._usages.find(self.scope, confirmed_only=True)).available
+        if not whole.fits(available):
             raise QuotaExceededError(self.scope.path, self.scope.policy)
 
     def _has(self, need: Amount, limit: Amount) -> bool:
@@ -212,7 +218,7 @@ class QuotaLease:
         kept = self._all() - settled - aged
         at_hand = need.at_most(self._free)
         missing = need - at_hand
-        self._room = usage.limit - usage.used
+        self._room = usage.available
         room = self._room - _sum(others) - kept
         granted = grant(room, missing, self._free - at_hand)
         if is_renewal and granted is None and self._holder in table.slices:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import reduce
 from typing import NamedTuple
 
 from storage.model.account import AccountRecord
@@ -36,6 +37,11 @@ class Usage(NamedTuple):
     limit: Amount
     used: Amount
 
+    @property
+    def available(self) -> Amount:
+        """What is left of the quota; below 0 if it is exceeded."""
+        return self.limit - self.used
+
 
 class Usages:
     """Looks up quotas and their usage."""
@@ -67,7 +73,9 @@ class Usages:
         record = await self._accounts.newest(self._hasher(account))
         return record is not None and not record.alive
 
-    async def find(self, scope: Scope, *, with_refunds: bool = False) -> Usage:
+    async def find(
+        self, scope: Scope, *, with_refunds: bool = False, confirmed_only: bool = False
+    ) -> Usage:
         """Return a quota and its usage, which includes all writes acknowledged before this call.
 
         In a container with versioning, all versions count. Parts of multipart objects and open
@@ -75,12 +83,15 @@ class Usages:
 
         Args:
             with_refunds: whether to settle refunds first. Without that, the bytes may be too high.
+            confirmed_only: whether to leave out rows that no majority is known to have. The usage
+                may then be too low, so it must never be used to grant a slice.
 
         Raises:
             UnavailableError: too few replicas answer.
         """
         if scope.container:
-            return await self._of_container(scope, self._collect if with_refunds else None)
+            collect = self._collect if with_refunds else None
+            return await self._of_container(scope, collect, confirmed_only)
         if with_refunds:
             await self._collect(scope.account, "")
         found = await self._accounts.summary(scope.account)
@@ -88,17 +99,24 @@ class Usages:
             return Usage(UNLIMITED, NOTHING)
         record, counters = found
         limit = account_limit(record.values, scope.policy)
-        if scope.policy is not None:
-            by_policy = await self._accounts.counters_by_policy(record)
-            counters = by_policy.get(scope.policy, Counters())
+        if scope.policy is not None or confirmed_only:
+            by_policy = await self._accounts.counters_by_policy(
+                record, confirmed_only=confirmed_only
+            )
+            in_scope = [by_policy[policy] for policy in by_policy if scope.policy in (None, policy)]
+            counters = reduce(Counters.add, in_scope, Counters())
         return Usage(limit, Amount(counters.size_bytes, counters.objects))
 
-    async def _of_container(self, scope: Scope, collect: CollectRefunds | None) -> Usage:
+    async def _of_container(
+        self, scope: Scope, collect: CollectRefunds | None, confirmed_only: bool
+    ) -> Usage:
         record = await self._containers.find(scope.account, scope.container)
         if record is None:
             return Usage(UNLIMITED, NOTHING)
-        counters = await self._containers.counters(record, collect)
-        versions = await self._containers.version_counters(record)
+        counters, _ = await self._containers.counters_with_tiers(
+            record, collect, confirmed_only=confirmed_only
+        )
+        versions = await self._containers.version_counters(record, confirmed_only=confirmed_only)
         used = Amount(counters.size_bytes, max(counters.objects, versions.objects))
         return Usage(container_limit(record.values), used)
 

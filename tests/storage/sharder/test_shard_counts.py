@@ -81,9 +81,9 @@ async def test_busy_shards_of_a_batch_are_counted_concurrently(four, autojump_cl
             await add_rows(four, location, number, f"{name}{number}", timestamp=four.clock.now())
     compare = counting.exact_counters
 
-    async def compare_slowly(*arguments):
+    async def compare_slowly(*arguments, **options):
         await trio.sleep(1)
-        return await compare(*arguments)
+        return await compare(*arguments, **options)
 
     monkeypatch.setattr(counting, "exact_counters", compare_slowly)
     with trio.fail_after(1.5):
