@@ -29,7 +29,7 @@ from storage.model.object import (
     tombstone,
 )
 from storage.model.timestamp import ZERO, Timestamp
-from storage.model.version_rows import version_row_name, versions_id
+from storage.model.version_rows import VERSION, version_row_name, versions_id
 from storage.model.versions import Sight
 from storage.placement.voters import of_hash
 from storage.proxy.agreement.ballots import Ballot
@@ -160,7 +160,7 @@ class Deletions:
             await self._writes.list(target, rows)
 
     async def _may_be_listed(self, target: Target, created: Timestamp | None = None) -> bool:
-        """Return false if a majority has no living row of a name, or of its version of a time."""
+        """Return false if a majority lists no null version, or no version created at that time."""
         owner_id, name = _listing_id(target), target.object_name
         if created is not None:
             owner_id, name = versions_id(owner_id), version_row_name(name, created)
@@ -169,7 +169,10 @@ class Deletions:
             lambda replica: replica.read(reads.ROW, owner_id, name),
             skips_slow=True,
         )
-        unlisted = sum(row is None or row.deleted for row in rows.values())
+        unlisted = sum(
+            row is None or row.deleted or (created is None and VERSION in (row.extra or {}))
+            for row in rows.values()
+        )
         return unlisted < majority(len(target.container_voters))
 
     async def expire(

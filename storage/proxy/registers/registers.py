@@ -61,21 +61,22 @@ _INCOMPLETE = Branch("object: an unfinished write could not be finished while a 
 _OLDER = Branch("object: told as its majority has it, an unfinished write waits")
 _COMPARED = Branch("object: replicas stood differently, all their versions were compared")
 _LED = Branch("object: a reader led a round to finish what another one kept from a majority")
+_Restore = Callable[[bytes, Collection[int], bytes | None], Awaitable[bool]]
 
 
 class Registers:
     """The records of all names.
 
     Attributes:
-        restore: is called with a name's hash and voters before the name counts as absent, if one
-            of them has it in its trash.
+        restore: is called before a name or version counts as absent, if a voter has the name in
+            its trash. It gets the name's hash, its voters, and the version or None.
         has_trash: returns whether the feature `trash` is active.
     """
 
     def __init__(
         self, context: EngineContext, rows: Rows, ballots: Ballots, read_repair: ReadRepair
     ) -> None:
-        self.restore: Callable[[bytes, Collection[int]], Awaitable[bool]] | None = None
+        self.restore: _Restore | None = None
         self.has_trash: Callable[[], bool] = bool
         self._rows = rows
         self._read_repair = read_repair
@@ -209,7 +210,7 @@ class Registers:
 
     async def _restore(self, name: Name, standings: Sequence[Standing]) -> None:
         if self.restore is not None and any(one.marks == IN_TRASH for one in standings):
-            await self.restore(name.hash, name.voters)
+            await self.restore(name.hash, name.voters, None)
 
     async def version(self, name: Name, version_id: bytes) -> ObjectRecord | None:
         """Return a version that a majority holds, even if it is a tombstone, or None.
@@ -229,7 +230,7 @@ class Registers:
 
         found = await self._voters.read(name.voters, read, _are_alike, skips_slow=True)
         if trashed_on and self.restore is not None:
-            await self.restore(name.hash, name.voters)
+            await self.restore(name.hash, name.voters, version_id)
         elif _are_alike(list(found.values())):
             return next(iter(found.values()))
         return (await self._agree(name, version_id)).version

@@ -73,14 +73,20 @@ class Restorer:
         lost = await self._evidence.find_lost(*write)
         return lost is not None and await self.restore_fragments(*write)
 
-    async def restore_name(self, name_hash: bytes, devices: Collection[int] | None = None) -> bool:
-        """Restore the needed versions of a name that some devices, by default any, have trashed."""
+    async def restore_name(
+        self, name_hash: bytes, devices: Collection[int] | None = None, version: bytes | None = None
+    ) -> bool:
+        """Restore the needed versions of a name that some devices, by default any, have trashed.
+
+        Args:
+            version: the only version to consider, because each one costs a read of all records.
+        """
         found = await self._search(partial(_entries_of_name, name_hash), devices)
         states = {
             (entry.record.changed, entry.name, entry.is_replaced): (entry, entry.record)
             for entries in found.values()
             for entry in entries
-            if entry.record is not None
+            if entry.record is not None and version in (None, entry.record.version_id)
         }
         has_restored = False
         for state in sorted(states, reverse=True):  # the newest fills the gap of its version

@@ -5,8 +5,10 @@ import trio
 
 from atoll.features import FixedFeatures
 from storage.model.container import VERSIONING
+from storage.model.errors import VersionMissingError
 from storage.model.features import TRASH
 from storage.model.mutation import TrashObject
+from storage.model.object import NULL_VERSION
 from storage.model.trash import inferred
 from storage.proxy.engine import Versioning
 from storage.replica import reads
@@ -68,3 +70,33 @@ async def test_a_missing_version_costs_no_further_request(
         costs.append(list(requests))
     assert costs[0] == costs[1] == costs[2] != []
     assert is_upgraded or set(requests) == {reads.VERSION}, "0.4.0 knows no other"
+
+
+async def test_a_repeated_deletion_of_the_null_version_unlists_no_other(autojump_clock, bucket):
+    await bucket.put("o", b"null")
+    await bucket.store.update_container(ACCOUNT, CONTAINER, {VERSIONING: "Enabled"})
+    head = await bucket.put("o", DATA, Versioning.ENABLED)
+    where, container = await bucket.where(), await bucket.container()
+    await bucket.store.delete_version(container, "o", NULL_VERSION)
+    await trio.sleep(1)
+    for replica in bucket.replicas:
+        await replica.take([TrashObject(where.policy, where.hash, head.write_id, head.changed)], 5)
+    with pytest.raises(VersionMissingError):
+        await bucket.store.delete_version(container, "o", NULL_VERSION)
+    assert await bucket.names() == ["o"]
+
+
+async def test_a_missing_version_does_not_review_the_others(autojump_clock, bucket, monkeypatch):
+    """A policy move leaves every version in the trash."""
+
+    async def logged(replica, what, *arguments):
+        requests.append(what)
+        return await read(replica, what, *arguments)
+
+    await put_versions(bucket)
+    await bucket.move("coded")
+    container, read, requests = await bucket.container(), LocalReplica.read, []
+    monkeypatch.setattr(LocalReplica, "read", logged)
+    assert await bucket.store.object(container, "o", NULL_VERSION) is None
+    assert reads.TRASH_OF_NAME in requests
+    assert requests.count(reads.RECORDS) <= 3, "the read compares its three voters once"
