@@ -129,9 +129,11 @@ class Collector:
         garbage = [item for item, is_garbage in zip(candidates, answers, strict=True) if is_garbage]
         if len(garbage) < len(candidates):
             _SPARED.reached()
-        return await self.release(garbage, is_inferred=True)
+        return await self.delete_proven(garbage, is_inferred=True)
 
-    async def release(self, garbage: Sequence[Candidate], *, is_inferred: bool = False) -> int:
+    async def delete_proven(
+        self, garbage: Sequence[Candidate], *, is_inferred: bool = False
+    ) -> int:
         """Free what belonged to a deleted or replaced record; return how many candidates went.
 
         On cancel: some are deleted.

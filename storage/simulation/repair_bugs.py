@@ -53,7 +53,7 @@ async def clear_targets(real: Real, repairs: Any, name: Any, record: Any, *rest:
         replica = repairs._voters.replicas[device]
         fragment = DeviceFragments(replica, name.policy, name.hash, record.payload_id, number)
         with suppress(*FAILURES):
-            await repairs.collector.release([fragment], is_inferred=True)
+            await repairs.collector.delete_proven([fragment], is_inferred=True)
     return await real(repairs, name, record, *rest)
 
 

@@ -42,14 +42,16 @@ CALLERS = {
     "TrashFragments": {"model/trash.py": "to_trash"},
     "to_trash": {},
     "inferred": {},
-    "collector.release": {
+    "delete_proven": {
         "proxy/erasure/repair.py": "the fragments of a replaced record",
         "proxy/trash/restorer.py": "a restored record returns to the trash of its former policy",
         "proxy/multipart/parts.py": "parts that a client deleted or replaced",
         "proxy/objects/tier_objects.py": "the tier object of a replaced or refused record",
     },
-    "reclaimer.release": {"proxy/multipart/multipart.py": "the parts of an aborted upload"},
-    "partreclaimer.release": {"reaper/due.py": "the parts of an object that a client deleted"},
+    "reclaimer.release": {
+        "proxy/multipart/multipart.py": "the parts of an aborted upload",
+        "reaper/due.py": "the parts of an object that a client deleted",
+    },
     "tiers.reclaim": {"reaper/due.py": "the tier object of an object that a client deleted"},
     "discard_parts": {
         "importer/copier.py": "a copy's own parts, before it starts again",
@@ -164,7 +166,7 @@ def test_background_work_does_not_delete_through_the_engine():
         ("partial(DropFragments, 0)", "DropFragments"),
         ("mutation.DropFragments(0)", "DropFragments"),
         ("from storage.model.mutation import DropFragments as Drop", "DropFragments"),
-        ("Collector(engine).release([])", "collector.release"),
+        ("PartReclaimer(engine).release()", "partreclaimer.release"),
         ("gather(self._store.delete_object, names)", "delete_object"),
     ],
 )

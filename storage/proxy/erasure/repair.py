@@ -163,7 +163,7 @@ class Repairs:
         # The fragments follow their record, if that went to the trash.
         was_inferred = any(is_inferred(record) for records in found.values() for record in records)
         with suppress(*FAILURES):
-            await self.collector.release(candidates, is_inferred=was_inferred)
+            await self.collector.delete_proven(candidates, is_inferred=was_inferred)
 
     async def _drop_orphan(self, debt: FragmentDebt) -> Finding:
         """Hand the fragments of an abandoned write to the collector.

@@ -135,7 +135,7 @@ class Parts:
         if container is None:
             return 0
         garbage = [HiddenObject(container, part.name, None) for part in attempts]
-        return await Collector(self._engine).release(garbage)
+        return await Collector(self._engine).delete_proven(garbage)
 
     async def identify(
         self, bucket: ContainerRecord, attempts: Sequence[Part]

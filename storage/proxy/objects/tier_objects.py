@@ -92,7 +92,7 @@ class TierObjects:
 
         Args:
             replaced: timestamp of the record that replaced the one that pointed to it, if known.
-            is_inferred: whether it goes to the trash; see `Collector.release`.
+            is_inferred: whether it goes to the trash; see `Collector.delete_proven`.
 
         Raises:
             UnavailableError: too few replicas answer to be sure.
@@ -104,7 +104,7 @@ class TierObjects:
             return False
         _RECLAIMED.reached()
         garbage = [HiddenObject(container, target.name, None)]
-        return await self._collector.release(garbage, is_inferred=is_inferred) > 0
+        return await self._collector.delete_proven(garbage, is_inferred=is_inferred) > 0
 
     async def is_unused(self, account: str, target: TierObject, replaced: bytes = b"") -> bool:
         """Return whether no record points to a tier object; see `reclaim`."""

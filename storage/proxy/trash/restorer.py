@@ -180,7 +180,7 @@ class Restorer:
             await self._migration.copy(old, new, record, None, is_listed=is_listed)
         finally:  # also after a failure, because the next attempt looks only in the trash
             with trio.move_on_after(self._deadline_s, shield=True), suppress(*FAILURES):
-                await Collector(self._engine).release(originals, is_inferred=True)
+                await Collector(self._engine).delete_proven(originals, is_inferred=True)
 
     async def _search(
         self,

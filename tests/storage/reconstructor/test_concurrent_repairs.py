@@ -63,7 +63,7 @@ async def test_a_keeper_with_the_previous_rings_keeps_the_new_copies(autojump_cl
         prefix, new = store.prefix(record.name), placement(store, 5)
         ahead = Keeper(store, placement=new).repairs
         behind = Keeper(store, placement=placement(store, 6, new)).repairs
-        resume = pause_before(ahead.collector, "release")
+        resume = pause_before(ahead.collector, "delete_proven")
         async with trio.open_nursery() as nursery:
             nursery.start_soon(ahead.repair, prefix, record)
             await trio.sleep(1)
