@@ -47,7 +47,7 @@ class Durability(Activity):
         self._latest: dict[tuple[bytes, bytes], bytes] = {}
         # The name that needs a payload or a tier object, by the payload's id or the name's hash.
         self._owners: dict[bytes, bytes] = {}
-        # Only commits remove holders, so a fragment that a fault has destroyed still has one.
+        # A fragment that a fault has destroyed keeps its holder here, until it is rebuilt.
         self._holders: dict[bytes, set[int]] = {}
 
     def check_commit(self, commit: Commit) -> None:
@@ -103,7 +103,22 @@ class Durability(Activity):
                 if record.is_data:
                     self._live[name_hash][version] = record
                     self._owners[self._tier_hash(record) or record.payload_id] = name_hash
+                    self._forget_former_holders(object_prefix(policy, name_hash), record)
                 return
+
+    def _forget_former_holders(self, prefix: bytes, record: ObjectRecord) -> None:
+        """Stop counting the devices that lost a fragment, once a record names its replacement.
+
+        Before that, the replacement belongs to a repair that may fail, so it may be deleted.
+        """
+        fragments = map_of(record)
+        for number, holder in enumerate(fragments.devices if fragments else ()):
+            key = fragment_key(prefix, record.payload_id, number)
+            if self._holders.get(key) != {holder}:
+                snapshots = self._stored.snapshots.items()
+                holders = {device for device, snapshot in snapshots if snapshot.get(FRAGMENTS, key)}
+                if holder in holders:
+                    self._holders[key] = holders
 
     def _was_whole(self, commit: Commit, record: ObjectRecord) -> bool:
         """Return false if a fault, and not the commit, has caused a loss.

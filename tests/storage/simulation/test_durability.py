@@ -2,13 +2,16 @@
 
 import random
 from collections import Counter
+from contextvars import ContextVar
 
 import pytest
 import trio
 
+from storage.model.fragments import TABLE as FRAGMENT_TABLE
+from storage.model.fragments import fragment_key, map_of
 from storage.model.lineage import reissued
 from storage.model.mutation import Authority, DropFragments, PutObject, WithdrawObject
-from storage.model.object import Location, Where, tombstone
+from storage.model.object import FRAGMENTS, Location, Where, object_prefix, tombstone
 from storage.model.row import STORAGE_CLASS
 from storage.model.tiers import tier_object_of
 from storage.model.trash import to_trash
@@ -18,11 +21,13 @@ from storage.simulation.activity import RunContext
 from storage.simulation.checker import Checker, ViolationError
 from storage.simulation.cluster import CODED, COLD_CLASS, REPLICATED, Cluster, Shape
 from storage.simulation.durability import Durability
-from storage.simulation.faults import INDEX_DISK_LOST, FaultInjector
+from storage.simulation.faults import INDEX_DISK_LOST, Commit, FaultInjector
 from storage.simulation.index_disks import IndexDisks
 from storage.simulation.seeded import current_scheduler, run_seeded
 from storage.simulation.stored import Stored
 from tests.distinct import distinct_bytes
+
+CLUSTER = ContextVar("cluster")
 
 
 async def put(store, policy, system=()):
@@ -43,6 +48,34 @@ async def trash_records(node):
 async def drop_one_fragment(node):
     record, name_hash = await put(node.store, CODED)
     await node.replicas[0].take([DropFragments(CODED, name_hash, record.payload_id)], 1)
+
+
+async def drop_rebuilt_fragment(node):
+    """The first holder has lost the fragment without a commit, as a dead device does."""
+    record, name_hash = await put(node.store, CODED)
+    fragments = map_of(record)
+    holder = await rebuild_elsewhere(node, record, name_hash)
+    rebuilt = fragments._replace(devices=(holder, *fragments.devices[1:]))
+    record = reissued(record, node.store.records.context.clock.now())
+    record = record._replace(system={**record.system, FRAGMENTS: rebuilt.text()})
+    for replica in node.replicas.values():
+        await replica.take([PutObject(CODED, name_hash, record, authority=Authority.PEER)], 1)
+    await node.replicas[holder].take([DropFragments(CODED, name_hash, record.payload_id, 0)], 1)
+
+
+async def rebuild_elsewhere(node, record, name_hash):
+    """Give fragment 0 to another device, which is returned, and take it from its holder unseen."""
+    former, holder = map_of(record).devices[:2]
+    key = fragment_key(object_prefix(CODED, name_hash), record.payload_id, 0)
+    cluster = CLUSTER.get()
+    indexes = cluster.machines[0].indexes
+    value = indexes[former].durable().get(FRAGMENT_TABLE, key)
+    before = indexes[holder].durable()
+    indexes[former].tables[FRAGMENT_TABLE].delete(key)
+    indexes[holder].tables[FRAGMENT_TABLE].put(key, value)
+    changes = [(FRAGMENT_TABLE, key, value)]
+    cluster.faults.check_commit(Commit(holder, changes, before, indexes[holder].durable()))
+    return holder
 
 
 async def delete_tier_object(node):
@@ -74,6 +107,7 @@ def run_checked(monkeypatch, action):
     faults.commit_checks.append(Durability(run).check_commit)
 
     async def main():
+        CLUSTER.set(cluster)
         with trio.move_on_after(10):
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(current_scheduler().raise_failure)
@@ -90,6 +124,7 @@ def run_checked(monkeypatch, action):
         (trash_records, "its record"),
         (undo_overwrites, "its payload"),
         (drop_one_fragment, "fragment"),
+        (drop_rebuilt_fragment, "fragment 0"),
         (delete_tier_object, "its tier object"),
     ],
 )
@@ -97,6 +132,19 @@ def test_a_loss_is_reported(monkeypatch, destroy, loss):
     with pytest.raises(ExceptionGroup) as raised:
         run_checked(monkeypatch, destroy)
     assert raised.group_contains(ViolationError, match=f"'a/c/o' lacks {loss}")
+
+
+def test_a_rebuilt_fragment_that_no_record_names_may_be_dropped(monkeypatch):
+    dropped = []
+
+    async def abandon_repair(node):
+        record, name_hash = await put(node.store, CODED)
+        holder = await rebuild_elsewhere(node, record, name_hash)
+        drop = DropFragments(CODED, name_hash, record.payload_id, 0)
+        dropped.extend(await node.replicas[holder].take([drop], 1))
+
+    run_checked(monkeypatch, abandon_repair)
+    assert dropped
 
 
 def test_an_outdated_tombstone_of_a_tier_object_is_no_loss(monkeypatch):
