@@ -3,7 +3,8 @@
 A write counts as acknowledged once a majority holds its record, and until a majority holds a newer
 one of that version. That is no later than a client learns of it, and it covers the objects of all
 workloads and of the store itself. Such a write needs a record with its payload or with all its
-fragments, in any storage policy, and its tier object. What is in the trash counts as destroyed.
+fragments, in any storage policy, its tier object, and its master key. What is in
+the trash counts as destroyed.
 
 Clients would miss many of these losses: an overwrite or a repair from parity soon hides them.
 """
@@ -29,6 +30,7 @@ from storage.model.tiers import tier_object_of
 from storage.proxy.agreement.quorum import majority
 from storage.simulation.activity import Activity, RunContext
 from storage.simulation.checker import ViolationError
+from storage.simulation.erased_keys import ErasedKeys
 from storage.simulation.faults import Commit
 from storage.simulation.stored import Copies, Stored
 
@@ -49,12 +51,20 @@ class Durability(Activity):
         self._owners: dict[bytes, bytes] = {}
         # A fragment that a fault has destroyed keeps its holder here, until it is rebuilt.
         self._holders: dict[bytes, set[int]] = {}
+        self._keys = ErasedKeys(run.cluster)
 
     def check_commit(self, commit: Commit) -> None:
         """Raise ViolationError if a commit destroys what is needed, or acknowledges a loss."""
         if commit.is_replay:  # the device passes through earlier states
             return
-        for name_hash in self._follow(commit):
+        names = self._follow(commit)
+        if self._keys.refresh():
+            names |= {
+                name_hash
+                for name_hash, records in self._live.items()
+                if any(map(self._keys.missing_version, records.values()))
+            }
+        for name_hash in sorted(names):
             versions = self._stored.versions(name_hash, self._policies[name_hash])
             known = dict(self._live[name_hash])
             for version, copies in versions.items():
@@ -64,8 +74,12 @@ class Durability(Activity):
                     del self._live[name_hash][version]
                     if record is not known.get(version) or self._was_whole(commit, record):
                         self._report(commit, record, loss)
+                elif key_version := self._keys.missing_version(record):
+                    # If faults have destroyed all its copies, only a newer record can be read.
+                    if any(copy.changed == record.changed for copy in versions[version].values()):
+                        self._report(commit, record, f"version {key_version} of its master key")
 
-    def _follow(self, commit: Commit) -> list[bytes]:
+    def _follow(self, commit: Commit) -> set[bytes]:
         """Note where a commit leaves fragments; return the hashes of the names that it concerns."""
         names, payloads = set[bytes](), set[bytes]()
         for table, key, value in commit.changes:
@@ -83,7 +97,7 @@ class Durability(Activity):
             elif value is None and table == pack_index.TABLE:
                 payloads.add(key.removeprefix(pack_index.NAMES))
         owners = {self._owners[key] for key in names | payloads if key in self._owners}
-        return sorted(names | owners)
+        return names | owners
 
     def _update(self, name_hash: bytes, version: bytes, copies: Copies) -> None:
         """Note which write of a version is acknowledged now."""

@@ -1,7 +1,7 @@
-"""Checks after every commit that the records and keys that clients rely on still exist.
+"""Checks after every commit that the records that clients rely on still exist.
 
-It looks for the decision to destroy: a majority's tombstone, a deleted container, or an erased
-master key. So a lost device cannot cause a false alarm, and the trash cannot hide a loss.
+It looks for the decision to destroy: a majority's tombstone, or a deleted container. So a lost
+device cannot cause a false alarm, and the trash cannot hide a loss.
 """
 
 from __future__ import annotations
@@ -9,20 +9,17 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Sequence
 
-from atoll.cluster import FILE_NAME, require_cluster
 from storage.model.container import read_container
 from storage.model.object import FORWARDED, POLICY_SIZE_BYTES, PREFIX_SIZE_BYTES, ObjectRecord
 from storage.model.reserved import bucket_of_hidden, bucket_of_parts, is_configuration, is_reserved
 from storage.model.versions import read_records
 from storage.proxy.agreement.quorum import majority
 from storage.proxy.multipart.parts import upload_of
-from storage.s3.encryption.seal import seal_of
 from storage.simulation.buckets.model import DOCUMENT, OBJECT, PART, Bucket, Need
 from storage.simulation.checker import ViolationError
 from storage.simulation.cluster import Cluster
-from storage.simulation.faults import DATA, Commit
+from storage.simulation.faults import Commit
 
-_KEY_FILE = DATA.root / FILE_NAME
 _Location = tuple[bytes, str, bytes]
 """The container id, name and version id of a record."""
 
@@ -39,12 +36,10 @@ class NeedWatch:
         self._votes: dict[object, set[int]] = defaultdict(set)
         self._deleted_at: dict[_Location, bytes] = {}
         self._deleted_containers: set[bytes] = set()
-        self._key_files: dict[int, object] = {}
-        self._erased_keys: set[int] = set()
 
     def check_commit(self, commit: Commit) -> None:
         """Record a commit, and `check` if anything was destroyed."""
-        has_destroyed = self._follow_keys()
+        has_destroyed = False
         for table, key, value in commit.changes:
             if value is not None and table == "objects":
                 has_destroyed |= self._follow_name(commit, key[:PREFIX_SIZE_BYTES])
@@ -72,9 +67,6 @@ class NeedWatch:
             return "it was deleted"
         if record.container_id in self._deleted_containers:
             return "its container was deleted"
-        seal = seal_of(record.system) if self._erased_keys else None
-        if seal is not None and seal.wrapped_key and seal.key_version in self._erased_keys:
-            return f"version {seal.key_version} of its master key was erased"
         return ""
 
     def _follow_name(self, commit: Commit, prefix: bytes) -> bool:
@@ -107,18 +99,6 @@ class NeedWatch:
         """Count a vote. A conditional deletion that reaches only a minority may still fail."""
         self._votes[deletion].add(device)
         return len(self._votes[deletion]) >= majority(len(voters))
-
-    def _follow_keys(self) -> bool:
-        count = len(self._erased_keys)
-        for machine in self._cluster.machines:
-            file = machine.disk.files.get(_KEY_FILE)
-            if file is not self._key_files.get(machine.number):
-                self._key_files[machine.number] = file
-                secrets = require_cluster(machine.disk, DATA.root).encryption_secrets
-                self._erased_keys |= {
-                    version for version, secret in enumerate(secrets, 1) if not secret
-                }
-        return len(self._erased_keys) > count
 
 
 def _location(record: ObjectRecord) -> _Location:

@@ -7,7 +7,6 @@ from math import inf
 import pytest
 import trio
 
-from atoll.cluster import update_cluster
 from storage.model.errors import OutcomeUnknownError, StoreError
 from storage.model.listing import Query
 from storage.model.reserved import configuration_of, parts_of
@@ -23,7 +22,6 @@ from storage.simulation.buckets.session import Request
 from storage.simulation.buckets.successors import RecreatedAccounts
 from storage.simulation.buckets.upload import Upload
 from storage.simulation.buckets.workload import Workload
-from storage.simulation.faults import DATA
 from storage.simulation.machine import SWIFT
 from storage.simulation.planted import BUGS
 from storage.simulation.scenarios import ALONE, suffering
@@ -182,22 +180,12 @@ class LostPolicy(Stored):
         await self.delete_hidden(configuration_of)
 
 
-class LostKey(Stored):
-    async def run_round(self):
-        disk = self.client.run.cluster.machines[0].disk
-        update_cluster(
-            disk, DATA.root, lambda keys: replace(keys, encryption_secrets=("", "ab" * 32))
-        )
-        await self.client.put("other", {})
-
-
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("workload", "message"),
     [
         (LostPart, "needs the part"),
         (LostPolicy, "needs the document policy"),
-        (LostKey, "version 1 of its master key was erased"),
     ],
 )
 def test_a_loss_is_noticed_without_a_read(simulate_alone, workload, message):

@@ -3,10 +3,13 @@
 import random
 from collections import Counter
 from contextvars import ContextVar
+from dataclasses import replace
+from functools import partial
 
 import pytest
 import trio
 
+from atoll.cluster import update_cluster
 from storage.model.fragments import TABLE as FRAGMENT_TABLE
 from storage.model.fragments import fragment_key, map_of
 from storage.model.lineage import reissued
@@ -16,12 +19,13 @@ from storage.model.row import STORAGE_CLASS
 from storage.model.tiers import tier_object_of
 from storage.model.trash import to_trash
 from storage.proxy.engine import Attributes, BytesBody
+from storage.s3.encryption.seal import Mode, Seal
 from storage.simulation import machine
 from storage.simulation.activity import RunContext
 from storage.simulation.checker import Checker, ViolationError
 from storage.simulation.cluster import CODED, COLD_CLASS, REPLICATED, Cluster, Shape
 from storage.simulation.durability import Durability
-from storage.simulation.faults import INDEX_DISK_LOST, Commit, FaultInjector
+from storage.simulation.faults import DATA, INDEX_DISK_LOST, Commit, FaultInjector
 from storage.simulation.index_disks import IndexDisks
 from storage.simulation.seeded import current_scheduler, run_seeded
 from storage.simulation.stored import Stored
@@ -97,6 +101,22 @@ async def undo_overwrites(node):
             await other.take([undo], 1)
 
 
+def sealed(key_version):
+    return Seal(Mode.CLUSTER, b"id", key_version=key_version, wrapped_key=b"key").to_system()
+
+
+async def erase_key(node, rewrapped_on=1):
+    record, name_hash = await put(node.store, REPLICATED, sealed(1))
+    record = reissued(record, node.store.records.context.clock.now())
+    record = record._replace(system={**record.system, **sealed(2)})
+    for number in range(rewrapped_on):
+        rewrap = PutObject(REPLICATED, name_hash, record, authority=Authority.PEER)
+        await node.replicas[number].take([rewrap], 1)
+    disk = CLUSTER.get().machines[0].disk
+    update_cluster(disk, DATA.root, lambda keys: replace(keys, encryption_secrets=("", "ab" * 32)))
+    await node.store.create_container("a", "other", {})
+
+
 def run_checked(monkeypatch, action):
     monkeypatch.setattr(machine, "DUTIES", ())
     rng = random.Random(0)
@@ -126,12 +146,17 @@ def run_checked(monkeypatch, action):
         (drop_one_fragment, "fragment"),
         (drop_rebuilt_fragment, "fragment 0"),
         (delete_tier_object, "its tier object"),
+        (erase_key, "version 1 of its master key"),
     ],
 )
 def test_a_loss_is_reported(monkeypatch, destroy, loss):
     with pytest.raises(ExceptionGroup) as raised:
         run_checked(monkeypatch, destroy)
     assert raised.group_contains(ViolationError, match=f"'a/c/o' lacks {loss}")
+
+
+def test_a_key_may_be_erased_once_a_majority_has_the_rewrapped_record(monkeypatch):
+    run_checked(monkeypatch, partial(erase_key, rewrapped_on=2))
 
 
 def test_a_rebuilt_fragment_that_no_record_names_may_be_dropped(monkeypatch):
