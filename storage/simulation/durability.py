@@ -3,8 +3,8 @@
 A write counts as acknowledged once a majority holds its record, and until a majority holds a newer
 one of that version. That is no later than a client learns of it, and it covers the objects of all
 workloads and of the store itself. Such a write needs a record with its payload or with all its
-fragments, in any storage policy, its tier object, and its master key. What is in
-the trash counts as destroyed.
+fragments, in any storage policy, its tier object, its master key and its container's record. What
+is in the trash counts as destroyed.
 
 Clients would miss many of these losses: an overwrite or a repair from parity soon hides them.
 """
@@ -14,6 +14,8 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 
 from storage.device import pack_index
+from storage.model.container import TABLE as CONTAINERS
+from storage.model.container import read_container
 from storage.model.fragments import TABLE as FRAGMENTS
 from storage.model.fragments import fragment_key, map_of
 from storage.model.object import (
@@ -57,6 +59,9 @@ class Durability(Activity):
         """Raise ViolationError if a commit destroys what is needed, or acknowledges a loss."""
         if commit.is_replay:  # the device passes through earlier states
             return
+        for table, key, value in commit.changes:
+            if table == CONTAINERS and value is None:
+                self._check_removed_container(commit, key)
         names = self._follow(commit)
         if self._keys.refresh():
             names |= {
@@ -74,10 +79,28 @@ class Durability(Activity):
                     del self._live[name_hash][version]
                     if record is not known.get(version) or self._was_whole(commit, record):
                         self._report(commit, record, loss)
-                elif key_version := self._keys.missing_version(record):
-                    # If faults have destroyed all its copies, only a newer record can be read.
-                    if any(copy.changed == record.changed for copy in versions[version].values()):
-                        self._report(commit, record, f"version {key_version} of its master key")
+                else:
+                    self._check_key(commit, record, versions[version])
+
+    def _check_key(self, commit: Commit, record: ObjectRecord, copies: Copies) -> None:
+        key_version = self._keys.missing_version(record)
+        # If faults have destroyed all its copies, only a newer record can be read.
+        if key_version and any(copy.changed == record.changed for copy in copies.values()):
+            self._report(commit, record, f"version {key_version} of its master key")
+
+    def _check_removed_container(self, commit: Commit, key: bytes) -> None:
+        """Report the removal of a container's last record, which would excuse every later loss."""
+        removed = read_container(commit.before, key)
+        if removed is None or not removed.alive:
+            return
+        for snapshot in self._stored.snapshots.values():
+            other = read_container(snapshot, key)
+            if other is not None and other.generation >= removed.generation:
+                return
+        for records in self._live.values():
+            for record in records.values():
+                if record.container_id == removed.id and record.container == removed.name:
+                    raise _violation(commit, record, "its container's record")
 
     def _follow(self, commit: Commit) -> set[bytes]:
         """Note where a commit leaves fragments; return the hashes of the names that it concerns."""
@@ -163,11 +186,7 @@ class Durability(Activity):
 
     def _report(self, commit: Commit, record: ObjectRecord, loss: str) -> None:
         if self._has_container(record):
-            name = f"{record.account}/{record.container}/{record.name[:80]}"
-            raise ViolationError(
-                f"after a commit of device {commit.device}, the acknowledged write "
-                f"{record.write_id.hex()} of {name!r} lacks {loss}"
-            )
+            raise _violation(commit, record, loss)
 
     def _find_loss(
         self, stored: Stored, name_hash: bytes, record: ObjectRecord, versions: dict[bytes, Copies]
@@ -219,6 +238,14 @@ class Durability(Activity):
         if target is None:
             return b""
         return self._cluster.hasher(record.account, target.container, target.name)
+
+
+def _violation(commit: Commit, record: ObjectRecord, loss: str) -> ViolationError:
+    name = f"{record.account}/{record.container}/{record.name[:80]}"
+    return ViolationError(
+        f"after a commit of device {commit.device}, the acknowledged write "
+        f"{record.write_id.hex()} of {name!r} lacks {loss}"
+    )
 
 
 def _replaces(copy: ObjectRecord, record: ObjectRecord) -> bool:

@@ -13,7 +13,13 @@ from atoll.cluster import update_cluster
 from storage.model.fragments import TABLE as FRAGMENT_TABLE
 from storage.model.fragments import fragment_key, map_of
 from storage.model.lineage import reissued
-from storage.model.mutation import Authority, DropFragments, PutObject, WithdrawObject
+from storage.model.mutation import (
+    Authority,
+    DropCollection,
+    DropFragments,
+    PutObject,
+    WithdrawObject,
+)
 from storage.model.object import FRAGMENTS, Location, Where, object_prefix, tombstone
 from storage.model.row import STORAGE_CLASS
 from storage.model.tiers import tier_object_of
@@ -101,6 +107,15 @@ async def undo_overwrites(node):
             await other.take([undo], 1)
 
 
+async def drop_container(node, count=3):
+    await put(node.store, REPLICATED)
+    drop = DropCollection(
+        node.store.hasher("a", "c"), (await node.store.container("a", "c")).latest
+    )
+    for number in range(count):
+        await node.replicas[number].take([drop], 1)
+
+
 def sealed(key_version):
     return Seal(Mode.CLUSTER, b"id", key_version=key_version, wrapped_key=b"key").to_system()
 
@@ -146,6 +161,7 @@ def run_checked(monkeypatch, action):
         (drop_one_fragment, "fragment"),
         (drop_rebuilt_fragment, "fragment 0"),
         (delete_tier_object, "its tier object"),
+        (drop_container, "its container's record"),
         (erase_key, "version 1 of its master key"),
     ],
 )
@@ -157,6 +173,10 @@ def test_a_loss_is_reported(monkeypatch, destroy, loss):
 
 def test_a_key_may_be_erased_once_a_majority_has_the_rewrapped_record(monkeypatch):
     run_checked(monkeypatch, partial(erase_key, rewrapped_on=2))
+
+
+def test_a_container_may_lose_all_its_records_but_one(monkeypatch):
+    run_checked(monkeypatch, partial(drop_container, count=2))
 
 
 def test_a_rebuilt_fragment_that_no_record_names_may_be_dropped(monkeypatch):
