@@ -49,12 +49,25 @@ class BucketClient(Session):
         )
 
     async def exists(self) -> bool:
-        """Return whether the bucket exists."""
+        """Return whether the bucket exists. Its policy must not be used meanwhile."""
         result = await self.send(Request("HeadBucket", "HEAD", api=SWIFT), refusals=_ABSENT)
         exists = result.code == DONE
         possible = self.bucket.existence.possible(result.started)
         self.expect((exists or None) in possible, f"HeadBucket got {result.code}")
+        if not exists:
+            self._confirm_deletion(result.started)
         return exists
+
+    def _confirm_deletion(self, seen: int) -> None:
+        """Record that a DeleteBucket has taken effect, so it cannot excuse a successor's loss.
+
+        If there are several, any one of them may still delete the successor.
+        """
+        writes = self.bucket.existence.candidates(seen)
+        deletion, *others = [write for write in writes if write.value is None]
+        for write in () if others else self.bucket.documents[POLICY].writes:
+            if write.value is None and write.started == deletion.started:
+                write.acknowledged = min(write.acknowledged, seen)
 
     async def configure(self, kind: str, document: str, *, is_verbatim: bool = False) -> None:
         """Store a document; `is_verbatim` if the store keeps its bytes as they are."""

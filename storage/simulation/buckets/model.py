@@ -19,6 +19,7 @@ class Need(NamedTuple):
 
     Attributes:
         name: the object's key, the part's upload id, or the document's kind.
+        etag: empty if any will do.
     """
 
     kind: str
@@ -63,6 +64,7 @@ class Bucket:
         objects_max: the same for objects.
         objects: by key and version id, which is empty for the current version.
         documents: by kind.
+        fixed_documents: the kinds of those that are stored once, and never replaced or deleted.
         parts: the size of each part, for as long as it may count apart from an object.
         listed_until: by key, the last time at which any device had a listing row of an object.
     """
@@ -76,6 +78,7 @@ class Bucket:
         default_factory=lambda: defaultdict(History)
     )
     documents: dict[str, History[Content]] = field(default_factory=lambda: defaultdict(History))
+    fixed_documents: list[str] = field(default_factory=list)
     parts: list[History[int]] = field(default_factory=list)
     listed_until: dict[str, float] = field(default_factory=dict)
 
@@ -84,6 +87,7 @@ class Bucket:
         for history in (*self.objects.values(), *self.documents.values()):
             if content := history.certain():
                 yield from content.needs
+        yield from (Need(DOCUMENT, kind, "") for kind in self.fixed_documents)
 
     def may_exceed_quota(self, since: float, refused: Collection[Write[Any]]) -> bool:
         """Return whether a request may not fit beside all that the bucket held since a time.

@@ -68,6 +68,7 @@ class Lifecycle(Workload):
         await self.client.configure(
             "lifecycle", f"<LifecycleConfiguration>{elements}</LifecycleConfiguration>"
         )
+        self.bucket.fixed_documents.append(LIFECYCLE)
 
     async def run_round(self) -> None:
         """Write something that a rule removes, and usually save it at about that time."""
@@ -121,6 +122,7 @@ class VersionLimits(Versions):
         async def store_rule(store: Store) -> None:
             if bucket := await store.container(self.account, self.bucket.name):
                 await Configurations(store).put(bucket, LIFECYCLE, _VERSION_LIMIT.encode())
+                self.bucket.fixed_documents.append(LIFECYCLE)
 
         await self.client.run.cluster.workers[0].call(store_rule)
 

@@ -144,7 +144,7 @@ class Session:
                 )
             for (history, _value), write in zip(changes, writes, strict=True):
                 if code == DONE:
-                    write.acknowledged = self.now()
+                    write.acknowledged = min(write.acknowledged, self.now())
                 elif code != UNKNOWN:
                     history.writes.remove(write)
             self.expect(not self.bucket.exceeds_quota(), "it holds more than its quota")

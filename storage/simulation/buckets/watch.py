@@ -15,6 +15,7 @@ from storage.model.reserved import bucket_of_hidden, bucket_of_parts, is_configu
 from storage.model.versions import read_records
 from storage.proxy.agreement.quorum import majority
 from storage.proxy.multipart.parts import upload_of
+from storage.simulation.buckets.client import POLICY
 from storage.simulation.buckets.model import DOCUMENT, OBJECT, PART, Bucket, Need
 from storage.simulation.checker import ViolationError
 from storage.simulation.cluster import Cluster
@@ -109,5 +110,6 @@ def _need_of(record: ObjectRecord) -> Need | None:
     if bucket_of_parts(record.container):
         return Need(PART, upload_of(record.name)[1], record.etag)
     if is_configuration(record.container):
-        return Need(DOCUMENT, record.name, record.etag)
+        # The store may rewrite other documents, so a client does not know their ETags.
+        return Need(DOCUMENT, record.name, record.etag if record.name == POLICY else "")
     return None if is_reserved(record.container) else Need(OBJECT, record.name, record.etag)

@@ -18,8 +18,9 @@ from storage.simulation.buckets import activity
 from storage.simulation.buckets.bugs import SHARED_NAMES, with_workloads
 from storage.simulation.buckets.history import History
 from storage.simulation.buckets.model import Bucket, Content
+from storage.simulation.buckets.rules import Lifecycle, VersionLimits
 from storage.simulation.buckets.session import Request
-from storage.simulation.buckets.successors import RecreatedAccounts
+from storage.simulation.buckets.successors import RecreatedAccounts, RecreatedBuckets
 from storage.simulation.buckets.upload import Upload
 from storage.simulation.buckets.workload import Workload
 from storage.simulation.machine import SWIFT
@@ -180,12 +181,26 @@ class LostPolicy(Stored):
         await self.delete_hidden(configuration_of)
 
 
+class LostRules(Lifecycle):
+    clients = 1
+
+    async def run_round(self):
+        await Stored.delete_hidden(self, configuration_of)
+
+
+class LostVersionLimit(VersionLimits):
+    clients = 1
+    run_round = LostRules.run_round
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("workload", "message"),
     [
         (LostPart, "needs the part"),
         (LostPolicy, "needs the document policy"),
+        (LostRules, "needs the document lifecycle"),
+        (LostVersionLimit, "needs the document lifecycle"),
     ],
 )
 def test_a_loss_is_noticed_without_a_read(simulate_alone, workload, message):
@@ -206,6 +221,20 @@ class LostPolicyOfSuccessor(RecreatedAccounts):
 @pytest.mark.slow
 def test_a_lost_policy_in_a_recreated_account_is_noticed(simulate_alone):
     assert "needs the document policy" in simulate_alone(LostPolicyOfSuccessor).violation
+
+
+@pytest.mark.slow
+def test_a_policy_that_a_slow_purge_takes_from_a_successor_is_noticed(simulate_alone, monkeypatch):
+    async def purge(engine, bucket):
+        await trio.sleep(3)
+        if successor := await engine.container(bucket.account, bucket.name):
+            await Configurations(engine).delete(successor, "policy")
+
+    class Persistent(RecreatedBuckets):
+        rounds = 5  # only some rounds delete through S3, and wait until the bucket is gone
+
+    monkeypatch.setattr("storage.s3.buckets.purge_bucket", purge)
+    assert "needs the document policy" in simulate_alone(Persistent).violation
 
 
 class DeletedThroughSwift(Stored):
