@@ -26,6 +26,7 @@ from storage.simulation.disasters import Disasters
 from storage.simulation.doors.exchange import ACCOUNT
 from storage.simulation.durability import Durability
 from storage.simulation.faults import FaultInjector
+from storage.simulation.grace_periods import GracePeriods
 from storage.simulation.handler_errors import STRICT_HANDLERS
 from storage.simulation.health_watch import HealthWatch
 from storage.simulation.joins import Join
@@ -104,6 +105,7 @@ ACTIVITIES: tuple[type[Activity], ...] = (
     Priorities,
     Adoptions,
     WriteRevocations,
+    GracePeriods,  # last, so that its day begins when it has prepared it
 )
 """All that a run may have besides its plain clients, machine faults and device operators."""
 
