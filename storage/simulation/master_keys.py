@@ -11,12 +11,15 @@ from atoll.crypto.master_secrets import REREAD_S
 from atoll.errors import OperatorError
 from storage.administration.rotation import Rotation
 from storage.node.running import Running
-from storage.simulation.activity import RunContext
+from storage.simulation.activity import SEED_MIN, RunContext
+from storage.simulation.faults import PACK_KINDS, TRANSIENT_KINDS
 from storage.simulation.procedure import Procedure
 from storage.simulation.tenant import Tenant
 
 ACCOUNT = "AUTH_keys"
 WRITES = 8
+CALM_SHARE = 0.4
+"""The share of these runs without crashes and outages, so that the erasure happens by day."""
 
 
 class MasterKeys(Procedure):
@@ -26,6 +29,8 @@ class MasterKeys(Procedure):
         super().__init__(run)
         self._tenant = Tenant(self, run.random, ACCOUNT)
         self._tenant.encrypted_share = 1.0
+        if run.seed >= SEED_MIN and run.draws("calm master keys", CALM_SHARE):
+            run.cluster.faults.kinds -= {*TRANSIENT_KINDS, *PACK_KINDS}
 
     @classmethod
     def is_wanted(cls, run: RunContext) -> bool:

@@ -13,6 +13,7 @@ from typing import Any
 import trio
 
 from atoll.together import cancel_when
+from storage.administration.rotation import Rotation
 from storage.fleet.fence import Fence
 from storage.model import mutation
 from storage.model.container import ContainerRecord
@@ -23,7 +24,7 @@ from storage.proxy.objects.deletions import Deletions
 from storage.proxy.registers.recorder import Recorder
 from storage.replica.local import LocalReplica
 from storage.rpc.remote import RemoteReplica
-from storage.simulation.activity import Activity, RunContext
+from storage.simulation.activity import SEED_MIN, Activity, RunContext
 from storage.simulation.cluster import REQUEST_DEADLINE_S
 from storage.simulation.faults import (
     DELETION_STALLS,
@@ -84,6 +85,10 @@ def _has_fragments(_target: object, record: ObjectRecord, *_: object) -> bool:
     return FRAGMENTS in record.system
 
 
+def _erases_keys(kind: str, *_: object) -> bool:
+    return kind == "retire-master-secrets"
+
+
 _BEFORE_DELETIONS: tuple[tuple[type, str, Callable[..., bool]], ...] = (
     (LocalReplica, "take", _destroys),
     (LocalReplica, "commit", _destroys),
@@ -120,6 +125,8 @@ class Stalls(Activity):
         """Stall tasks until cancelled."""
         self._day_ended, self._request_stalls = trio.Event(), []
         patches = [self._patch(*at, DELETION_STALLS) for at in _BEFORE_DELETIONS]
+        if self._run.seed >= SEED_MIN:
+            patches.append(self._patch(Rotation, "_deliver", _erases_keys, DELETION_STALLS))
         # A run has only one of these, because two stalls could outlast a write's deadline.
         if self._stalls_fragments:
             patches.append(self._patch(Recorder, "store", _has_fragments, FRAGMENTS_WAIT))

@@ -10,7 +10,8 @@ import pytest
 from storage.simulation import run
 from storage.simulation.checker import ViolationError
 from storage.simulation.cluster import Shape
-from storage.simulation.scenarios import shaped
+from storage.simulation.faults import DELETION_STALLS
+from storage.simulation.scenarios import shaped, suffering
 from storage.simulation.tenant import Slot, Tenant, Write, possible_payloads
 from storage.sites.mirror import Mirror
 
@@ -120,3 +121,15 @@ async def test_an_unlisted_version_at_the_primary_counts_as_copied(is_at_primary
     )
     with nullcontext() if is_at_primary else pytest.raises(ViolationError, match="only the"):
         await run.Failover._check_standby(failover, "after failing back", {"one"})
+
+
+@pytest.mark.slow
+def test_a_retirement_stalls_between_its_count_and_the_erasure(monkeypatch):
+    monkeypatch.setattr(run, "ACTIVITIES", (run.Durability, run.Stalls, run.MasterKeys))
+    monkeypatch.setattr(run.MasterKeys, "is_wanted", lambda _: True)
+    monkeypatch.setattr("storage.simulation.stalls.KEEPER_STALL_S_MAX", 0)
+    monkeypatch.setattr("storage.simulation.stalls.REQUEST_STALL_S_MAX", 1)
+    with shaped(Shape(1, 1, 1, 1)).applied(), suffering(DELETION_STALLS).applied():
+        report = run.simulate(1000, 20)
+    assert not report.violation
+    assert any("before Rotation._deliver" in event for event in report.events)
