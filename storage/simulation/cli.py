@@ -134,13 +134,13 @@ def simulate_command(
     the command prints the seeds and exits with 1.
     """
     _restart_with(HASH_SEED)
+    if is_current():  # stalls and planted bugs cannot replace compiled functions
+        _restart_with({INTERPRETED: "1"})
     if volumes:
         _simulate_volumes(context, seed, seeds, steps or STEPS, plant, as_json=as_json)
     if plant == "list":
         click.echo("\n".join(f"{name:24}{bug.what}" for name, bug in BUGS.items()))
         return
-    if is_current():  # stalls and planted bugs cannot replace compiled functions
-        _restart_with({INTERPRETED: "1"})
     world = real_world()
     silence()  # the trace shows what happens
     if plant is not None and plant in BUGS and (seed, nodes) == (None, None):

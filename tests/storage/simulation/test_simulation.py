@@ -434,6 +434,14 @@ def test_a_former_loss_of_data_is_found_without_its_scenario(bug: str) -> None:
     check(seed)
 
 
+def test_volumes_are_simulated_by_interpreted_code_too(monkeypatch: pytest.MonkeyPatch) -> None:
+    variables: dict[str, str] = {}
+    monkeypatch.setattr(cli, "is_current", lambda: True)
+    monkeypatch.setattr(cli, "_restart_with", variables.update)
+    CliRunner().invoke(cli.simulate_command, ["--volumes", "--plant=list"])
+    assert cli.INTERPRETED in variables
+
+
 def test_a_run_that_spins_fails(monkeypatch: pytest.MonkeyPatch) -> None:
     async def spin(*_) -> None:
         while True:

@@ -8,6 +8,7 @@ import random
 import pytest
 from click.testing import CliRunner, Result
 
+from atoll.compiled import INTERPRETED
 from storage.simulation.cli import HASH_SEED, SEEDS_MAX, commit, simulate_command
 from storage.simulation.volumes.planted import BUGS
 from storage.simulation.volumes.run import simulate_volumes
@@ -68,7 +69,8 @@ def test_planted_bugs_are_found(name: str) -> None:
 @pytest.mark.slow
 def test_the_command() -> None:
     def run(*arguments: str) -> Result:
-        return CliRunner(env=HASH_SEED).invoke(simulate_command, ["--volumes", *arguments])
+        runner = CliRunner(env={**HASH_SEED, INTERPRETED: "1"})  # or the command would restart
+        return runner.invoke(simulate_command, ["--volumes", *arguments])
 
     done = run("--seed", "0", "--seeds", "1", "--json")
     assert (done.exit_code, json.loads(done.output)["violations"]) == (0, [])
