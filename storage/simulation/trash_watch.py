@@ -1,7 +1,8 @@
 """Fails a run in which anything is restored from the trash, which would otherwise hide the bug.
 
-There is one exception. The trash restores an object that is dated after its account was created
-again, and differing clocks can give such a date to an object that existed before.
+There are two exceptions. The trash restores an object that is dated after its account was created
+again, and differing clocks can give such a date to an object that existed before. And a file that
+returns because its record arrives late is not counted as a restore.
 """
 
 from __future__ import annotations
