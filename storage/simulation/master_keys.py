@@ -20,6 +20,8 @@ ACCOUNT = "AUTH_keys"
 WRITES = 8
 CALM_SHARE = 0.4
 """The share of these runs without crashes and outages, so that the erasure happens by day."""
+CALM_DAY_S_MAX = 35.0
+"""A refusal, a rewrap and a retirement each wait for older requests."""
 
 
 class MasterKeys(Procedure):
@@ -31,6 +33,7 @@ class MasterKeys(Procedure):
         self._tenant.encrypted_share = 1.0
         if run.seed >= SEED_MIN and run.draws("calm master keys", CALM_SHARE):
             run.cluster.faults.kinds -= {*TRANSIENT_KINDS, *PACK_KINDS}
+            self._day_s_max = CALM_DAY_S_MAX
 
     @classmethod
     def is_wanted(cls, run: RunContext) -> bool:

@@ -44,6 +44,7 @@ class Procedure(Activity):
     def __init__(self, run: RunContext) -> None:
         super().__init__(run)
         self._day = day_of_procedures(run)
+        self._day_s_max = DAY_S_MAX
         self._started = trio.Event()
         self._finished = trio.Event()
         self._resumed = trio.Event()
@@ -73,7 +74,7 @@ class Procedure(Activity):
         if day != self._day:
             return
         self._started.set()
-        with trio.move_on_after(DAY_S_MAX):
+        with trio.move_on_after(self._day_s_max):
             await self._finished.wait()
         self._resumed = trio.Event()
         for step in self._steps:
