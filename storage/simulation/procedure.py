@@ -86,9 +86,9 @@ class Procedure(Activity):
         if self._started.is_set():
             await self._in_time(self._finished.wait)
 
-    async def _in_time(self, work: Callable[[], Awaitable[object]]) -> None:
+    async def _in_time(self, step: Callable[[], Awaitable[object]]) -> None:
         with trio.move_on_after(FINISH_S_MAX):
-            await work()
+            await step()
             return
         raise ViolationError(f"{type(self).__name__} cannot finish: {self._last_note}")
 

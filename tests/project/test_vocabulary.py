@@ -69,7 +69,7 @@ REMOVED_NAMES = re.compile(
     r"_?(Order|NoWayOut|Letter|Parcel|Shelf|Errand|Intake|Tripwire|Surroundings|StrangerError)"
     r"|Forget|Rights|Adopting|lacks?|lack_of_\w+"
 )
-RETIRED_NAMES_IN_STORAGE = 642
+RETIRED_NAMES_IN_STORAGE = 641
 """Uses of the names above that are left in the store. Lower it as they go, and never raise it."""
 REMOVED_FROM_STORAGE = re.compile(r"[Ee]rrand|ERRAND|[Ss]tock|STOCK|[Bb]arred|BARRED")
 ARP = "net/agent/", "net/plugins/"
