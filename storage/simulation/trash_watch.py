@@ -1,8 +1,12 @@
 """Fails a run in which anything is restored from the trash, which would otherwise hide the bug.
 
-There are two exceptions. The trash restores an object that is dated after its account was created
-again, and differing clocks can give such a date to an object that existed before. And a file that
-returns because its record arrives late is not counted as a restore.
+There are three exceptions:
+
+- The trash restores an object that is dated after its account was created again, and differing
+  clocks can give such a date to an object that existed before.
+- A trashed copy replaces damaged ones while the voter with an intact copy is down. Had it been the
+  last copy, `storage.simulation.durability` would have reported its deletion.
+- A file that returns because its record arrives late is not counted as a restore.
 """
 
 from __future__ import annotations
@@ -10,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from storage.model import account as accounts
-from storage.model.object import ObjectRecord
+from storage.model.object import ObjectRecord, Where
 from storage.model.reserved import is_reserved
 from storage.model.trash import TABLE, TOTALS, read_entry, read_totals, walk_trash
 from storage.simulation.activity import Activity, RunContext
@@ -42,7 +46,12 @@ class TrashWatch(Activity):
         removed = [
             entry for entry in walk_trash(commit.before) if not read_entry(commit.after, entry.name)
         ]
-        expected = sum(self._is_postdated(entry.write_id) for entry in removed)
+        damaged = {one.payload_id for one in self._records() if one.location.where == Where.DAMAGED}
+        expected = sum(
+            self._is_postdated(entry.write_id)
+            or (entry.record is not None and entry.record.payload_id in damaged)
+            for entry in removed
+        )
         expect(restores <= expected, f"device {commit.device} restores from its trash: {removed}")
 
     def _is_postdated(self, write_id: bytes) -> bool:

@@ -7,15 +7,18 @@ from functools import partial
 import pytest
 import trio
 
+from storage.model.mutation import TrashObject
 from storage.model.trash import read_totals
 from storage.proxy.engine import Attributes, BytesBody
 from storage.proxy.garbage import ListedObject
+from storage.proxy.payloads.copying import set_aside
 from storage.proxy.trash.evidence import Evidence
 from storage.simulation import machine
 from storage.simulation.activity import RunContext
 from storage.simulation.checker import Checker, ViolationError
 from storage.simulation.cluster import Cluster, Shape
 from storage.simulation.faults import FaultInjector
+from storage.simulation.rot import flip_a_bit
 from storage.simulation.seeded import current_scheduler, run_seeded
 from storage.simulation.stored import Stored
 from storage.simulation.trash_watch import TrashWatch
@@ -37,11 +40,15 @@ async def trash_and_restore(name, store):
     await store.trash.restore_name(store.hasher("a", "c", name))
 
 
-def count_restores(scenario):
-    """Run a scenario with a worker whose clock is ahead, and one whose clock is correct."""
+def three_nodes():
     rng = random.Random(0)
-    faults = FaultInjector(rng, 3, lambda *_: None)
-    cluster = Cluster(Shape(3, 1, 3, 1), rng, faults)
+    return Cluster(Shape(3, 1, 3, 1), rng, FaultInjector(rng, 3, lambda *_: None))
+
+
+def count_restores(scenario, cluster=None):
+    """Run a scenario with a worker whose clock is ahead, and one whose clock is correct."""
+    cluster = cluster or three_nodes()
+    faults, rng = cluster.faults, random.Random(0)
     run = RunContext(0, 0, cluster, rng, Checker(), (), faults.note, Counter(), False)
     faults.commit_checks.append(TrashWatch(run).check_commit)
     ahead, correct, _ = cluster.workers
@@ -125,3 +132,20 @@ def test_the_earlier_date_of_two_concurrent_creations_counts():
         await correct(create_too)
 
     assert count_restores(scenario) == [1, 1, 1]
+
+
+def test_a_trashed_copy_may_replace_damaged_ones():
+    async def damage_and_restore(store):
+        await put("o", store)
+        await trio.sleep(1)
+        record = await store.object(await store.container("a", "c"), "o")
+        name = store.records.writes.name_of(("a", "c", "o"), 0)
+        replicas = store.records.context.voters.replicas
+        for device in (1, 2):
+            assert flip_a_bit(cluster, device, random.Random(0))
+            await set_aside(replicas[device], name.prefix, record.write_id)
+        await replicas[0].take([TrashObject(0, name.hash, record.write_id, record.changed)], 5)
+        assert await store.trash.restore_name(name.hash)
+
+    cluster = three_nodes()
+    assert count_restores(lambda _, correct: correct(damage_and_restore), cluster) == [1, 0, 0]
