@@ -13,6 +13,7 @@ from storage.model.errors import (
     LockedError,
     ObjectMissingError,
     PreconditionFailedError,
+    UnavailableError,
     VersionMissingError,
 )
 from storage.model.event import has_listeners
@@ -160,15 +161,18 @@ class Deletions:
             await self._writes.list(target, rows)
 
     async def _may_be_listed(self, target: Target, created: Timestamp | None = None) -> bool:
-        """Return false if a majority lists no null version, or no version created at that time."""
+        """Return whether a row may be left of the null version, or of that created at a time."""
         owner_id, name = _listing_id(target), target.object_name
         if created is not None:
             owner_id, name = versions_id(owner_id), version_row_name(name, created)
-        rows = await self._voters.read(
-            target.container_voters,
-            lambda replica: replica.read(reads.ROW, owner_id, name),
-            skips_slow=True,
-        )
+        try:
+            rows = await self._voters.read(
+                target.container_voters,
+                lambda replica: replica.read(reads.ROW, owner_id, name),
+                skips_slow=True,
+            )
+        except UnavailableError:
+            return False  # the object is gone, and the keeper removes any row later
         unlisted = sum(
             row is None or row.deleted or (created is None and VERSION in (row.extra or {}))
             for row in rows.values()
