@@ -51,7 +51,7 @@ class Durability(Activity):
         self._latest: dict[tuple[bytes, bytes], bytes] = {}
         # The name that needs a payload or a tier object, by the payload's id or the name's hash.
         self._owners: dict[bytes, bytes] = {}
-        # A fragment that a fault has destroyed keeps its holder here, until it is rebuilt.
+        # A fragment that a fault has destroyed keeps its holder here until the cluster has healed.
         self._holders: dict[bytes, set[int]] = {}
         self._keys = ErasedKeys(run.cluster)
 
@@ -81,6 +81,13 @@ class Durability(Activity):
                         self._report(commit, record, loss)
                 else:
                     self._check_key(commit, record, versions[version])
+
+    async def check_at_rest(self) -> None:
+        """Forget the holders that faults have taken: their fragments are rebuilt by now."""
+        snapshots = self._stored.snapshots.items()
+        for key in self._holders:
+            if holders := {device for device, index in snapshots if index.get(FRAGMENTS, key)}:
+                self._holders[key] = holders
 
     def _check_key(self, commit: Commit, record: ObjectRecord, copies: Copies) -> None:
         key_version = self._keys.missing_version(record)
@@ -140,22 +147,7 @@ class Durability(Activity):
                 if record.is_data:
                     self._live[name_hash][version] = record
                     self._owners[self._tier_hash(record) or record.payload_id] = name_hash
-                    self._forget_former_holders(object_prefix(policy, name_hash), record)
                 return
-
-    def _forget_former_holders(self, prefix: bytes, record: ObjectRecord) -> None:
-        """Stop counting the devices that lost a fragment, once a record names its replacement.
-
-        Before that, the replacement belongs to a repair that may fail, so it may be deleted.
-        """
-        fragments = map_of(record)
-        for number, holder in enumerate(fragments.devices if fragments else ()):
-            key = fragment_key(prefix, record.payload_id, number)
-            if self._holders.get(key) != {holder}:
-                snapshots = self._stored.snapshots.items()
-                holders = {device for device, snapshot in snapshots if snapshot.get(FRAGMENTS, key)}
-                if holder in holders:
-                    self._holders[key] = holders
 
     def _was_whole(self, commit: Commit, record: ObjectRecord) -> bool:
         """Return false if a fault, and not the commit, has caused a loss.

@@ -1,6 +1,6 @@
 """Lets the grace periods of the first day's parts and tier objects end during the second day.
 
-They last far longer than a day, so otherwise these deletions would meet no fault and no stall.
+They last far longer than a simulated day, so otherwise these deletions would meet no fault.
 """
 
 from __future__ import annotations

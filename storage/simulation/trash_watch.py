@@ -4,7 +4,7 @@ There are three exceptions:
 
 - The trash restores an object that is dated after its account was created again, and differing
   clocks can give such a date to an object that existed before.
-- A trashed copy replaces damaged ones while the voter with an intact copy is down. Had it been the
+- A copy that left no tombstone may return if some device has that payload damaged. Had it been the
   last copy, `storage.simulation.durability` would have reported its deletion.
 - A file that returns because its record arrives late is not counted as a restore.
 """
@@ -46,10 +46,19 @@ class TrashWatch(Activity):
         removed = [
             entry for entry in walk_trash(commit.before) if not read_entry(commit.after, entry.name)
         ]
-        damaged = {one.payload_id for one in self._records() if one.location.where == Where.DAMAGED}
+        damaged = {
+            record.payload_id
+            for snapshot in Stored(self._run.cluster).snapshots.values()
+            for _, record in stored_objects(snapshot)
+            if record.location.where == Where.DAMAGED
+        }
         expected = sum(
             self._is_postdated(entry.write_id)
-            or (entry.record is not None and entry.record.payload_id in damaged)
+            or (
+                entry.record is not None
+                and entry.record.payload_id in damaged
+                and not entry.is_replaced
+            )
             for entry in removed
         )
         expect(restores <= expected, f"device {commit.device} restores from its trash: {removed}")

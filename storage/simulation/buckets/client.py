@@ -49,7 +49,7 @@ class BucketClient(Session):
         )
 
     async def exists(self) -> bool:
-        """Return whether the bucket exists. Its policy must not be used meanwhile."""
+        """Return whether the bucket exists. Call it while no request reads or writes the policy."""
         result = await self.send(Request("HeadBucket", "HEAD", api=SWIFT), refusals=_ABSENT)
         exists = result.code == DONE
         possible = self.bucket.existence.possible(result.started)
@@ -58,16 +58,16 @@ class BucketClient(Session):
             self._confirm_deletion(result.started)
         return exists
 
-    def _confirm_deletion(self, seen: int) -> None:
+    def _confirm_deletion(self, asked: int) -> None:
         """Record that a DeleteBucket has taken effect, so it cannot excuse a successor's loss.
 
         If there are several, any one of them may still delete the successor.
         """
-        writes = self.bucket.existence.candidates(seen)
+        writes = self.bucket.existence.candidates(asked)
         deletion, *others = [write for write in writes if write.value is None]
         for write in () if others else self.bucket.documents[POLICY].writes:
             if write.value is None and write.started == deletion.started:
-                write.acknowledged = min(write.acknowledged, seen)
+                write.acknowledged = min(write.acknowledged, self.now())
 
     async def configure(self, kind: str, document: str, *, is_verbatim: bool = False) -> None:
         """Store a document; `is_verbatim` if the store keeps its bytes as they are."""

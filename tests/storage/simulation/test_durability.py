@@ -20,7 +20,7 @@ from storage.model.mutation import (
     PutObject,
     WithdrawObject,
 )
-from storage.model.object import FRAGMENTS, Location, Where, object_prefix, tombstone
+from storage.model.object import Location, Where, object_prefix, tombstone
 from storage.model.row import STORAGE_CLASS
 from storage.model.tiers import tier_object_of
 from storage.model.trash import to_trash
@@ -37,7 +37,7 @@ from storage.simulation.seeded import current_scheduler, run_seeded
 from storage.simulation.stored import Stored
 from tests.distinct import distinct_bytes
 
-CLUSTER = ContextVar("cluster")
+CLUSTER, DURABILITY = ContextVar("cluster"), ContextVar("durability")
 
 
 async def put(store, policy, system=()):
@@ -63,13 +63,8 @@ async def drop_one_fragment(node):
 async def drop_rebuilt_fragment(node):
     """The first holder has lost the fragment without a commit, as a dead device does."""
     record, name_hash = await put(node.store, CODED)
-    fragments = map_of(record)
     holder = await rebuild_elsewhere(node, record, name_hash)
-    rebuilt = fragments._replace(devices=(holder, *fragments.devices[1:]))
-    record = reissued(record, node.store.records.context.clock.now())
-    record = record._replace(system={**record.system, FRAGMENTS: rebuilt.text()})
-    for replica in node.replicas.values():
-        await replica.take([PutObject(CODED, name_hash, record, authority=Authority.PEER)], 1)
+    await DURABILITY.get().check_at_rest()
     await node.replicas[holder].take([DropFragments(CODED, name_hash, record.payload_id, 0)], 1)
 
 
@@ -139,10 +134,12 @@ def run_checked(monkeypatch, action):
     faults.counts["bits rot"] = 1  # it spares a copy, so it excuses no loss
     cluster = Cluster(Shape(1, 3, 3, 1, coded=(2, 1), has_tiers=True), rng, faults)
     run = RunContext(0, 0, cluster, rng, Checker(), (), faults.note, Counter(), False)
-    faults.commit_checks.append(Durability(run).check_commit)
+    durability = Durability(run)
+    faults.commit_checks.append(durability.check_commit)
 
     async def main():
         CLUSTER.set(cluster)
+        DURABILITY.set(durability)
         with trio.move_on_after(10):
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(current_scheduler().raise_failure)
@@ -179,7 +176,7 @@ def test_a_container_may_lose_all_its_records_but_one(monkeypatch):
     run_checked(monkeypatch, partial(drop_container, count=2))
 
 
-def test_a_rebuilt_fragment_that_no_record_names_may_be_dropped(monkeypatch):
+def test_a_rebuilt_fragment_may_be_dropped_until_the_cluster_has_healed(monkeypatch):
     dropped = []
 
     async def abandon_repair(node):
