@@ -29,8 +29,9 @@ from storage.model.object import (
     dated,
     tombstone,
 )
+from storage.model.row import VERSION
 from storage.model.timestamp import ZERO, Timestamp
-from storage.model.version_rows import VERSION, version_row_name, versions_id
+from storage.model.version_rows import version_row_name, versions_id
 from storage.model.versions import Sight
 from storage.placement.voters import of_hash
 from storage.proxy.agreement.ballots import Ballot
