@@ -162,7 +162,11 @@ class Deletions:
             await self._writes.list(target, rows)
 
     async def _may_be_listed(self, target: Target, created: Timestamp | None = None) -> bool:
-        """Return whether a row may be left of the null version, or of that created at a time."""
+        """Return whether a version may still have a row; false if the listing cannot be read.
+
+        Args:
+            created: when the version was created; None for the null version.
+        """
         owner_id, name = _listing_id(target), target.object_name
         if created is not None:
             owner_id, name = versions_id(owner_id), version_row_name(name, created)
