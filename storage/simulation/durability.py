@@ -84,10 +84,12 @@ class Durability(Activity):
 
     async def check_at_rest(self) -> None:
         """Forget the holders that faults have taken: their fragments are rebuilt by now."""
-        snapshots = self._stored.snapshots.items()
         for key in self._holders:
-            if holders := {device for device, index in snapshots if index.get(FRAGMENTS, key)}:
-                self._holders[key] = holders
+            self._holders[key] = self._find_holders(key) or self._holders[key]
+
+    def _find_holders(self, key: bytes) -> set[int]:
+        snapshots = self._stored.snapshots.items()
+        return {device for device, index in snapshots if index.get(FRAGMENTS, key)}
 
     def _check_key(self, commit: Commit, record: ObjectRecord, copies: Copies) -> None:
         key_version = self._keys.missing_version(record)
@@ -120,7 +122,9 @@ class Durability(Activity):
             elif table == FRAGMENTS and value is not None:
                 self._holders.setdefault(key, set()).add(commit.device)
             elif table == FRAGMENTS:
-                self._holders.setdefault(key, set()).discard(commit.device)
+                others = self._holders.get(key, set()) - {commit.device}
+                # A device that has returned with its old contents holds it without a commit.
+                self._holders[key] = others or self._find_holders(key)
                 names.add(name_hash)
             elif value is None and table == "inline":
                 payloads.add(key)
