@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Protocol
 
 from storage.device.comparison import Copy
@@ -31,6 +31,7 @@ async def copy_record(
     duty: Duty,
     authority: Authority = Authority.PEER,
     meter: Meter | None = None,
+    on_answer: Callable[[Outcome], None] | None = None,
 ) -> bool:
     """Copy one version of a name, with its payload if the source has it undamaged.
 
@@ -44,6 +45,7 @@ async def copy_record(
         duty: is charged for the copy.
         authority: `MAJORITY` if a majority of the replicas is known to have the record.
         meter: measures the source's reads of the payload.
+        on_answer: is called with the target's answer, if there is one.
 
     Returns:
         Whether the target now holds the record, and its payload if it has one.
@@ -59,6 +61,8 @@ async def copy_record(
         (outcome,) = await target.take([ask], COMMIT_DEADLINE_S)
     except (DeviceUnavailableError, CommitUnknownError):
         return False
+    if on_answer is not None:
+        on_answer(outcome)
     return is_taken(ask, outcome)
 
 

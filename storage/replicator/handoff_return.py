@@ -26,7 +26,7 @@ from storage.device.comparison import (
 from storage.duties.copying import copy_record
 from storage.duties.duty import Duty
 from storage.duties.failures import isolate
-from storage.model.mutation import Mutation
+from storage.model.mutation import Mutation, Outcome, Status
 from storage.model.object import Where, object_prefix, outranks
 from storage.model.sums import RANGES_SIZE_BYTES, ring_key, subrange_of
 from storage.placement.voters import Placement, of_range
@@ -37,15 +37,18 @@ from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
 from storage.replica.local import LocalReplica
 from storage.replicator.damage_repair import DAMAGES_A_ROUND
-from storage.replicator.obsolete import ObsoleteRecords
+from storage.replicator.obsolete import ObsoleteRecords, find_failed
 from storage.replicator.shares import awaited_ranges, foreign_ranges, group_by_voters
 from storage.rpc.bundles import read_bundle
 from storage.writer.client import COMMIT_DEADLINE_S, CommitUnknownError, DeviceUnavailableError
 
 LOGGED_REFUSALS_MAX = 4096
-_MayCopy = Callable[[Copy], Awaitable[bool]]
+_Send = Callable[[Copy, Replica, Copy | None], Awaitable[bool]]
+"""Copies a record to a voter, given what the voter has of that version; returns if it took it."""
+_LASTING_REFUSALS = (Status.PROMISED, Status.LOCKED)
 _RETURNED = Branch("handoff: a name was returned to its voters and removed here")
 _OBSOLETE = Branch("handoff: a record whose tombstone may be reclaimed was dropped")
+_REFUSED = Branch("handoff: a failed write that a voter refuses for good was dropped")
 log = get_logger()
 
 
@@ -287,10 +290,17 @@ class HandoffReturn:
         obsolete: ObsoleteRecords | None,
         report: ReturnReport,
     ) -> None:
-        others = [self._replicas[one] for one in voters]
+        others, refused = [self._replicas[one] for one in voters], list[Copy]()
 
-        async def may_copy(copy: Copy) -> bool:
-            return obsolete is None or await obsolete.may_copy(policy, copy, others)
+        async def send(copy: Copy, voter: Replica, known: Copy | None) -> bool:
+            def note(outcome: Outcome) -> None:
+                # If the voter's payload is damaged, this copy may have the last intact one.
+                if outcome.status in _LASTING_REFUSALS and not (known and known.is_hollow):
+                    refused.append(copy)
+
+            if obsolete is not None and not await obsolete.may_copy(policy, copy, others):
+                return False
+            return await copy_record(copy, policy, self._local, voter, self._duty, on_answer=note)
 
         async with aclosing(self._pages(policy, ranges)) as pages:
             async for ours in pages:
@@ -298,14 +308,29 @@ class HandoffReturn:
                 if kept is None:
                     report.foreign += len({one.name_hash for one in ours})
                 else:
-                    await self._return_names(policy, kept, voters, may_copy, report)
+                    await self._return_names(policy, kept, voters, send, report)
+                if refused and obsolete is not None:
+                    await self._drop_refused(policy, refused, others)
+                refused.clear()
+
+    async def _drop_refused(
+        self, policy: int, refused: Sequence[Copy], voters: Sequence[Replica]
+    ) -> None:
+        """Drop the failed writes among these, or a drain would wait for them for ever."""
+
+        async def have_failed() -> list[bool]:
+            failed = await find_failed(policy, refused, voters, len(voters)) or []
+            return [copy in failed for copy in refused]
+
+        if await self._collect(policy, refused, have_failed):
+            _REFUSED.reached()
 
     async def _return_names(
         self,
         policy: int,
         ours: Sequence[Copy],
         voters: Sequence[int],
-        may_copy: _MayCopy,
+        send: _Send,
         report: ReturnReport,
     ) -> None:
         """Copy names to each voter; then remove those that all voters hold."""
@@ -313,7 +338,7 @@ class HandoffReturn:
         whole: set[bytes] = set()
 
         async def are_on_all_voters() -> list[bool]:
-            whole.update(await self._push_to_all(policy, ours, voters, may_copy, report))
+            whole.update(await self._push_to_all(policy, ours, voters, send, report))
             return [copy.name_hash in whole for copy in ours]
 
         if await self._collect(policy, ours, are_on_all_voters):
@@ -325,7 +350,7 @@ class HandoffReturn:
         policy: int,
         ours: Sequence[Copy],
         voters: Sequence[int],
-        may_copy: _MayCopy,
+        send: _Send,
         report: ReturnReport,
     ) -> set[bytes]:
         """Copy names to each voter; return those that all voters hold.
@@ -336,7 +361,7 @@ class HandoffReturn:
         whole = {one.name_hash for one in ours}
         for voter in voters:
             try:
-                whole = await self._push(policy, ours, self._replicas[voter], may_copy, report)
+                whole = await self._push(policy, ours, self._replicas[voter], send, report)
             except (ReplicaFailedError, DiskError) as error:
                 log.info(
                     "cannot return handoff data to a voter; will retry",
@@ -377,7 +402,7 @@ class HandoffReturn:
         policy: int,
         ours: Sequence[Copy],
         voter: Replica,
-        may_copy: _MayCopy,
+        send: _Send,
         report: ReturnReport,
     ) -> set[bytes]:
         """Copy to a voter the records that it lacks; return the names that it holds completely."""
@@ -387,7 +412,7 @@ class HandoffReturn:
             done, theirs = await read_bundle(voter, policy, names)
             answered, names = set(names[: max(1, done)]), names[max(1, done) :]
             copies = [one for one in ours if one.name_hash in answered]
-            whole |= await self._push_lacking(policy, copies, theirs, voter, may_copy, report)
+            whole |= await self._push_lacking(policy, copies, theirs, voter, send, report)
         return whole
 
     async def _push_lacking(
@@ -396,7 +421,7 @@ class HandoffReturn:
         ours: Sequence[Copy],
         theirs: Sequence[Copy],
         voter: Replica,
-        may_copy: _MayCopy,
+        send: _Send,
         report: ReturnReport,
     ) -> set[bytes]:
         """Do the work of `_push` for the names in one of the voter's bundles."""
@@ -411,9 +436,7 @@ class HandoffReturn:
                 prefix = object_prefix(policy, known.name_hash)
                 await set_aside(voter, prefix, known.record.write_id)
                 whole.discard(copy.name_hash)
-            elif await may_copy(copy) and await copy_record(
-                copy, policy, self._local, voter, self._duty
-            ):
+            elif await send(copy, voter, known):
                 report.records_pushed += 1
             else:
                 whole.discard(copy.name_hash)

@@ -8,6 +8,7 @@ reclaimed already, because that can happen at any moment.
 
 Fragments, parts and tier objects are deleted on the voters' evidence too. So a failed write that
 refers to one is obsolete at any age: it could replace the voters' record, and be unreadable.
+So is a failed write that a voter refuses for good, because it could never leave the device.
 But if a voter may have lost the write (`storage.replicator.losses`), this may be its last copy.
 """
 
@@ -43,7 +44,8 @@ class ObsoleteRecords:
     ) -> list[Copy] | None:
         """Return the obsolete records, or None if fewer than `needed` voters answer."""
         deleted = await self._find_deleted(policy, copies, voters, needed)
-        failed = await _find_failed(policy, copies, voters, needed)
+        dependent = [copy for copy in copies if _has_data_elsewhere(copy.record)]
+        failed = await find_failed(policy, dependent, voters, needed)
         if deleted is None or failed is None:
             return None
         return deleted + [copy for copy in failed if copy not in deleted]
@@ -89,11 +91,14 @@ class ObsoleteRecords:
         return milliseconds(copy.record.changed) < 1000 * self._time.estimate_s() - self._age_ms
 
 
-async def _find_failed(
+async def find_failed(
     policy: int, copies: Sequence[Copy], voters: Sequence[Replica], needed: int
 ) -> list[Copy] | None:
-    """Return the records with data elsewhere that no voter holds, but some voter would accept."""
-    suspects = [(copy, False) for copy in copies if _has_data_elsewhere(copy.record)]
+    """Return the records that no voter holds or can have lost, and that outrank some voter's.
+
+    Returns None if fewer than `needed` voters answer.
+    """
+    suspects = [(copy, False) for copy in copies]
     heard = 0
     for voter in voters:
         if not suspects:

@@ -192,9 +192,9 @@ async def test_nothing_deleted_replaces_a_late_voters_older_record(
         await replicator_of(env, 0).run_once()
         await reclaim(env)
 
-    async def copy_late(*arguments):
+    async def copy_late(*arguments, **named):
         await catch_up()
-        return await copy_record(*arguments)
+        return await copy_record(*arguments, **named)
 
     async def read_late(question, *arguments):
         if question is reads.VERSION and arguments[1] == NULL_VERSION:
