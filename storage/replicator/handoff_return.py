@@ -37,18 +37,19 @@ from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError
 from storage.replica.local import LocalReplica
 from storage.replicator.damage_repair import DAMAGES_A_ROUND
-from storage.replicator.obsolete import ObsoleteRecords, find_failed
+from storage.replicator.obsolete import ObsoleteRecords, find_refused_garbage
 from storage.replicator.shares import awaited_ranges, foreign_ranges, group_by_voters
 from storage.rpc.bundles import read_bundle
 from storage.writer.client import COMMIT_DEADLINE_S, CommitUnknownError, DeviceUnavailableError
 
 LOGGED_REFUSALS_MAX = 4096
-_Send = Callable[[Copy, Replica, Copy | None], Awaitable[bool]]
-"""Copies a record to a voter, given what the voter has of that version; returns if it took it."""
+_Send = Callable[[Copy, Replica], Awaitable[bool]]
+"""Copies a record to a voter, and returns whether the voter has accepted it."""
 _LASTING_REFUSALS = (Status.PROMISED, Status.LOCKED)
+"""These may go on indefinitely."""
 _RETURNED = Branch("handoff: a name was returned to its voters and removed here")
 _OBSOLETE = Branch("handoff: a record whose tombstone may be reclaimed was dropped")
-_REFUSED = Branch("handoff: a failed write that a voter refuses for good was dropped")
+_REFUSED = Branch("handoff: a failed write that a voter keeps refusing was dropped")
 log = get_logger()
 
 
@@ -184,7 +185,7 @@ class HandoffReturn:
                     continue
                 theirs = copy._replace(record=record)
                 if _is_news(copy, theirs):
-                    self._log_refusal(copy, "a voter has an older write")
+                    self._log_refusal(copy, "it is damaged, and a voter has an older write")
                     return None
                 if not _is_quarantined(theirs):
                     return None
@@ -194,7 +195,7 @@ class HandoffReturn:
             if (lacking := await find_lacking()) is None:
                 return False
             if len(lacking) > max(1, len(voters) - majority(len(voters))):
-                self._log_refusal(copy, "too few voters have its record")
+                self._log_refusal(copy, "it is damaged, and too few voters have its record")
                 return False
             for voter in lacking:
                 if obsolete is None or await obsolete.may_copy(policy, copy, others):
@@ -213,7 +214,7 @@ class HandoffReturn:
             self._logged_refusals.pop()
         self._logged_refusals.add(copy.record.write_id)
         log.warning(
-            "a damaged copy cannot leave its device yet",
+            "a copy cannot leave its device yet",
             object=_path_of(copy),
             device=self._local.number,
             reason=reason,
@@ -292,10 +293,9 @@ class HandoffReturn:
     ) -> None:
         others, refused = [self._replicas[one] for one in voters], list[Copy]()
 
-        async def send(copy: Copy, voter: Replica, known: Copy | None) -> bool:
+        async def send(copy: Copy, voter: Replica) -> bool:
             def note(outcome: Outcome) -> None:
-                # If the voter's payload is damaged, this copy may have the last intact one.
-                if outcome.status in _LASTING_REFUSALS and not (known and known.is_hollow):
+                if outcome.status in _LASTING_REFUSALS:
                     refused.append(copy)
 
             if obsolete is not None and not await obsolete.may_copy(policy, copy, others):
@@ -316,13 +316,16 @@ class HandoffReturn:
     async def _drop_refused(
         self, policy: int, refused: Sequence[Copy], voters: Sequence[Replica]
     ) -> None:
-        """Drop the failed writes among these, or a drain would wait for them for ever."""
+        """Drop the failed writes among these, or a drain might wait for them for ever."""
 
-        async def have_failed() -> list[bool]:
-            failed = await find_failed(policy, refused, voters, len(voters)) or []
-            return [copy in failed for copy in refused]
+        async def are_garbage() -> list[bool]:
+            garbage = await find_refused_garbage(policy, refused, voters)
+            for copy in refused:
+                if copy not in garbage:
+                    self._log_refusal(copy, "a voter refuses it, but it may still be needed")
+            return [copy in garbage for copy in refused]
 
-        if await self._collect(policy, refused, have_failed):
+        if await self._collect(policy, refused, are_garbage):
             _REFUSED.reached()
 
     async def _return_names(
@@ -436,7 +439,7 @@ class HandoffReturn:
                 prefix = object_prefix(policy, known.name_hash)
                 await set_aside(voter, prefix, known.record.write_id)
                 whole.discard(copy.name_hash)
-            elif await send(copy, voter, known):
+            elif await send(copy, voter):
                 report.records_pushed += 1
             else:
                 whole.discard(copy.name_hash)

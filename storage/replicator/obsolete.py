@@ -8,8 +8,8 @@ reclaimed already, because that can happen at any moment.
 
 Fragments, parts and tier objects are deleted on the voters' evidence too. So a failed write that
 refers to one is obsolete at any age: it could replace the voters' record, and be unreadable.
-So is a failed write that a voter refuses for good, because it could never leave the device.
-But if a voter may have lost the write (`storage.replicator.losses`), this may be its last copy.
+A failed write that a voter refuses is dropped too, because it might never leave the device. But if
+a voter may have lost a write (`storage.replicator.losses`), this may be its last copy.
 """
 
 from __future__ import annotations
@@ -19,7 +19,15 @@ from contextlib import suppress
 
 from atoll.cluster_time import ClusterTime
 from storage.device.comparison import Copy
-from storage.model.object import TIER, ObjectRecord, State, Where, object_prefix, outranks
+from storage.model.object import (
+    TIER,
+    ObjectRecord,
+    State,
+    Where,
+    is_same_payload,
+    object_prefix,
+    outranks,
+)
 from storage.model.timestamp import DRIFT_MS_MAX, milliseconds
 from storage.proxy.agreement.quorum import majority
 from storage.replica import reads
@@ -45,7 +53,7 @@ class ObsoleteRecords:
         """Return the obsolete records, or None if fewer than `needed` voters answer."""
         deleted = await self._find_deleted(policy, copies, voters, needed)
         dependent = [copy for copy in copies if _has_data_elsewhere(copy.record)]
-        failed = await find_failed(policy, dependent, voters, needed)
+        failed = await _find_failed(policy, dependent, voters, needed)
         if deleted is None or failed is None:
             return None
         return deleted + [copy for copy in failed if copy not in deleted]
@@ -91,7 +99,34 @@ class ObsoleteRecords:
         return milliseconds(copy.record.changed) < 1000 * self._time.estimate_s() - self._age_ms
 
 
-async def find_failed(
+async def find_refused_garbage(
+    policy: int, refused: Sequence[Copy], voters: Sequence[Replica]
+) -> list[Copy]:
+    """Return those refused records that were never acknowledged, and that repair does not need."""
+    garbage = await _find_failed(policy, refused, voters, len(voters)) or []
+    try:
+        for voter in voters:
+            garbage = [copy for copy in garbage if await _can_do_without(voter, policy, copy)]
+    except ReplicaFailedError:
+        return []
+    return garbage
+
+
+async def _can_do_without(voter: Replica, policy: int, copy: Copy) -> bool:
+    """Return false if a voter has a newer record of the version, or needs this payload.
+
+    A newer record may have replaced an acknowledged one. It will end the refusal when it spreads.
+    """
+    _, held = await read_bundle(voter, policy, [copy.name_hash])
+    ours = copy.record
+    for theirs in held:
+        if theirs.record.version_id == ours.version_id:
+            is_needed = ours.is_data and theirs.is_hollow and is_same_payload(ours, theirs.record)
+            return outranks(ours, theirs.record) and not is_needed
+    return True
+
+
+async def _find_failed(
     policy: int, copies: Sequence[Copy], voters: Sequence[Replica], needed: int
 ) -> list[Copy] | None:
     """Return the records that no voter holds or can have lost, and that outrank some voter's.

@@ -1,16 +1,19 @@
-"""A former voter drops a failed write that the voters will never accept."""
+"""A former voter drops a failed write that the voters keep refusing."""
+
+from unittest.mock import patch
 
 import pytest
 import trio
 
 from storage.duties.duty import free_duty
 from storage.model.lock import HOLD
-from storage.model.mutation import Authority, Promise, PutObject
+from storage.model.mutation import Authority, Promise, PutObject, WithdrawObject
 from storage.model.object import buried, object_prefix, tombstone
 from storage.model.trash import walk_trash
 from storage.proxy.engine import Attributes, BytesBody, Versioning
 from storage.proxy.payloads.copying import set_aside
 from storage.replica import reads
+from storage.replicator import handoff_return
 from storage.replicator.handoff_return import HandoffReturn
 from storage.replicator.losses import record_loss
 from storage.replicator.obsolete import ObsoleteRecords
@@ -101,10 +104,46 @@ async def test_it_stays_if_a_voter_has_accepted_it(env):
     assert 0 in await holders(env, env.name_hash)
 
 
-async def test_it_stays_if_it_has_the_last_intact_payload(env):
-    await fail_write(env, "metadata")
-    for number in VOTERS:
+async def damage(env, numbers):
+    for number in numbers:
         rot(env, number, env.record.payload_id)
         await set_aside(env.devices[number].replica, env.prefix, env.record.write_id)
+
+
+async def empty_first_voter(env):
+    """Take the record from the voter that is asked first; return it and the others."""
+    first, *others = env.placement.object(0, env.name_hash)
+    withdrawal = WithdrawObject(0, env.name_hash, env.record.write_id, env.record.changed)
+    await env.devices[first].replica.take([withdrawal], 5)
+    return first, others
+
+
+@pytest.mark.parametrize("is_first_empty", [False, True])
+async def test_it_stays_if_it_has_the_last_intact_payload(env, is_first_empty):
+    await damage(env, VOTERS)
+    if is_first_empty:
+        await empty_first_voter(env)
+    await fail_write(env, "metadata")
+    with patch.object(handoff_return, "log") as log:
+        await return_handoffs(env)
+    assert 0 in await holders(env, env.name_hash)
+    assert log.warning.call_args.kwargs["object"].endswith(f"/{env.record.name}")
+
+
+async def test_a_deletion_has_no_payload_to_keep(env):
+    await damage(env, VOTERS)
+    await fail_write(env, "deletion")
+    await return_handoffs(env)
+    assert await holders(env, env.name_hash) == VOTERS
+
+
+async def test_an_acknowledged_write_stays_while_a_voter_lags_behind_a_later_round(env):
+    first, others = await empty_first_voter(env)
+    amended = env.record._replace(changed=env.clock.now())
+    await env.devices[first].replica.commit([Promise(env.prefix, amended.changed)], 5)
+    for number in others:
+        ask = PutObject(0, env.name_hash, amended, SMALL, authority=Authority.PEER)
+        await env.devices[number].replica.take([ask], 5)
+    await damage(env, others)
     await return_handoffs(env)
     assert 0 in await holders(env, env.name_hash)
