@@ -76,7 +76,7 @@ class HybridClock:
     ) -> None:
         self._clock = clock
         self._process = process.to_bytes(4)
-        self._drift_ms_max = drift_ms_max
+        self.drift_ms_max = drift_ms_max
         self._last = int.from_bytes(floor[:8])
         self.drift_ms = 0
 
@@ -115,7 +115,7 @@ class HybridClock:
         catches up, or until `fall_back`.
         """
         ahead_ms = self.latest_ms - self._clock.wall_ns() // 1_000_000
-        return ahead_ms if ahead_ms > self._drift_ms_max else 0
+        return ahead_ms if ahead_ms > self.drift_ms_max else 0
 
     def told(self, timestamp: Timestamp) -> Timestamp:
         """Return the time that clients see for a timestamp drawn just now; see `ahead_ms`."""
@@ -132,7 +132,7 @@ class HybridClock:
         if seen <= self._last:
             return
         ahead_ms = milliseconds(timestamp) - wall_ms(self._clock)
-        if ahead_ms > self._drift_ms_max:
+        if ahead_ms > self.drift_ms_max:
             raise ClockDriftError(ahead_ms)
         self._last = seen
 

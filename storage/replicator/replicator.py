@@ -61,7 +61,7 @@ class ReplicationReport:
         records_failed: records that it still lacks.
         rows_pulled: rows of containers and accounts.
         young: differences that were left alone, because they may still be taken back.
-        unsettled: those of them that are older than the device's wait for its vote.
+        unsettled: those of them that may be older than the device's wait for its vote.
         silent: peers that did not answer.
         unfilled: peers that prove nothing, because they are being filled or were just replaced.
     """
@@ -289,8 +289,17 @@ class Replicator:
             return True
         _YOUNG.reached()
         report.young += 1
-        report.unsettled += at_ms <= self._now_ms() - self.waited_ms
+        report.unsettled += self._may_precede_wait(at_ms)
         return False
+
+    def _may_precede_wait(self, at_ms: int) -> bool:
+        """Return whether a write with this date may have ended before the device began to wait.
+
+        A voter accepts dates that are ahead of its clock, and that clock may be ahead of this one.
+        """
+        clock = self._store.clock
+        latest_ms = self._now_ms() - self.waited_ms + 2 * clock.drift_ms_max
+        return at_ms <= latest_ms or bool(clock.drift_ms)
 
     async def _pull_collections(
         self, peer: Replica, report: ReplicationReport, kind: Collections, mask: bytes

@@ -1,0 +1,76 @@
+"""A new voter's proof covers all earlier writes, also those that a faster clock has dated."""
+
+import pytest
+import trio
+
+from storage.model.listing import Query
+from storage.model.mutation import PutObject, PutRow
+from storage.model.object import object_prefix
+from storage.model.row import Row
+from storage.placement.voters import Placement, Way
+from storage.replica import reads
+from tests.storage.memory_store import build_ring, memory_store
+from tests.storage.proxy.test_deletion_bans import Bucket
+from tests.storage.replicator.test_replaced_during_proof import ring_without_device_2
+from tests.storage.replicator.test_replicator import SETTLE_S, replicator_of
+from tests.storage.replicator.test_row_repair import set_clock
+
+
+def step(env, way):
+    """Device 3 takes the place of device 2."""
+    old, new, known = build_ring(3, 3), ring_without_device_2(), env.placement.known
+    coming = Placement(new, new, {0: new}, known)
+    env.placement.adopt(Placement(old, old, {0: old}, known, coming, way))
+
+
+@pytest.fixture
+async def bucket(autojump_clock):
+    """Its only row is on devices 0 and 2, and device 3 has just joined with everything else."""
+    async with memory_store(devices=4, replicas=4) as env:
+        step(env, Way())
+        bucket = await Bucket.create(env)
+        await trio.sleep(2 * SETTLE_S)
+        await replicator_of(env, 3).run_once()
+        bucket.replicas[1].failed = "down"
+        await bucket.put()
+        bucket.replicas[1].failed = None
+        step(env, Way(joined=1))
+        await copy_record_to_all(bucket)
+        yield bucket
+
+
+async def copy_record_to_all(bucket):
+    name_hash = bucket.memory.hasher("a", "c", "o")
+    record = await bucket.replicas[0].read(reads.NEWEST, object_prefix(0, name_hash))
+    await bucket.commit(PutObject(0, name_hash, record, b"x"), 1, 3)
+
+
+@pytest.mark.parametrize("behind_s", [0, 3, 19, 86_400])
+async def test_an_acknowledged_row_stays_on_a_majority(autojump_clock, bucket, behind_s):
+    env = bucket.memory
+    bucket.replicas[2].failed = "dead"
+    set_clock(env, -behind_s)
+    env.clock.drift_ms = -1000 * behind_s if behind_s > 20 else 0  # as the clock watch does
+    replicator = replicator_of(env, 3)
+    await trio.sleep(0.5)
+    is_proven = replicator.is_filled_by(await replicator.run_once())
+    set_clock(env, 0)
+    env.clock.drift_ms = 0
+    if not is_proven:
+        await trio.sleep(SETTLE_S)
+        assert replicator.is_filled_by(await replicator.run_once())
+
+    step(env, Way(joined=1, left=1))
+    bucket.replicas[0].failed = "down"
+    assert [one.name for one in await env.store.list_objects(bucket.record, Query())] == ["o"]
+
+
+async def test_later_writes_do_not_delay_the_proof(autojump_clock, bucket):
+    env = bucket.memory
+    replicator = replicator_of(env, 3)
+    await trio.sleep(SETTLE_S + 1)
+    in_flight = PutRow(*bucket.hashes, bucket.record.id, "later", Row(env.clock.now(), False))
+    await bucket.commit(in_flight, 0)
+    report = await replicator.run_once()
+    assert report.young
+    assert replicator.is_filled_by(report)
