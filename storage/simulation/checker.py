@@ -15,12 +15,14 @@ from __future__ import annotations
 import hashlib
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Sequence
+from dataclasses import replace
 from functools import lru_cache
 
 from blake3 import blake3
 
 from storage.simulation.linearizability import UNKNOWN, Model, Operation, Verdict, judge
 from storage.simulation.models import (
+    REFUSED,
     Swap,
     Value,
     container_model,
@@ -65,6 +67,7 @@ class Checker:
     def __init__(self) -> None:
         self._moment = 0
         self._histories: dict[Name, list[Operation]] = defaultdict(list)
+        self._refused: dict[Name, list[Operation]] = defaultdict(list)
         self._etags: dict[str, str] = {}
         self._listings: list[tuple[str, int, int, dict[str, str]]] = []
         self._versions: dict[bytes, tuple[Name, str]] = {}
@@ -94,8 +97,12 @@ class Checker:
         operation.ended, operation.result = self.moment(), result
 
     def forget(self, name: Name, operation: Operation) -> None:
-        """Record that an operation certainly changed nothing, or gave no information."""
+        """Record that an operation certainly changed nothing, or gave no information.
+
+        Only listings still take it into account, because they may show a write while it runs.
+        """
         self._histories[name].remove(operation)
+        self._refused[name].append(replace(operation, ended=self._moment, result=REFUSED))
 
     def payload_of(self, etag: str) -> str:
         """Return the payload with an etag.
@@ -173,8 +180,8 @@ class Checker:
                 raise ViolationError(f"no order explains {_show(name, operations)}")
             self.undecided += verdict is Verdict.UNDECIDED
         for container, started, ended, shown in self._listings:
-            for name, operations in self._histories.items():
-                found = shown.get(name[1])
+            for name, history in self._histories.items():
+                found, operations = shown.get(name[1]), history + self._refused[name]
                 if name[0] == container and not may_be_listed(operations, found, started, ended):
                     raise ViolationError(
                         f"a listing from {started} to {ended} shows {found} as {name[1][:9]}: "

@@ -10,6 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from storage.simulation.checker import Checker, ViolationError, etag_of
 from storage.simulation.linearizability import UNKNOWN, Operation, Verdict, judge
 from storage.simulation.models import (
     MARK,
@@ -270,6 +271,18 @@ def test_what_a_listing_may_show(
     operations: list[Operation], shown: str | None, expected: bool
 ) -> None:
     assert may_be_listed(operations, shown, 10, 12) is expected
+
+
+def test_a_listing_may_show_a_failed_write_only_while_it_runs() -> None:
+    checker, name = Checker(), ("c", "o")
+    write = checker.begin(name, "put", A)
+    checker.listed("c", checker.moment(), {"o": etag_of(A.payload)})
+    checker.forget(name, write)
+    checker.check_histories()
+
+    checker.listed("c", checker.moment(), {"o": etag_of(A.payload)})
+    with pytest.raises(ViolationError, match="a listing from"):
+        checker.check_histories()
 
 
 def played(random: Random, length: int, clients: int, names: int) -> list[Operation]:
