@@ -6,7 +6,7 @@ would look like a deleted one, and nobody would learn of the loss.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from atoll.log import get_logger
@@ -34,7 +34,8 @@ class LostRecords:
     Attributes:
         peers: the filled peers of the device.
         silent: peers that did not answer; the pass skips them, and adds those that fail.
-        until: later writes are skipped, because they may still be withdrawn or get their payload.
+        is_settled: tells whether a timestamp is old enough. More recent writes are skipped, because
+            they may still be withdrawn or get their payload.
     """
 
     placement: Placement
@@ -42,7 +43,7 @@ class LostRecords:
     local: LocalReplica
     duty: Duty
     silent: set[int]
-    until: bytes
+    is_settled: Callable[[bytes], bool]
 
     async def pull(self) -> int:
         """Copy what is damaged on a majority; return how many records the device did not store.
@@ -96,7 +97,8 @@ class LostRecords:
                 other.location.where == Where.DAMAGED and other.write_id == record.write_id
                 for other in current
             )
-            if is_lost and len(current) >= majority(len(voters)) and record.changed <= self.until:
+            has_majority = len(current) >= majority(len(voters))
+            if is_lost and has_majority and self.is_settled(record.changed):
                 # A replaced disk was a voter too, and may never have accepted this write.
                 is_decided = len(current) >= majority(len(voters) + (not self.local.is_filled))
                 if not await self._needs(damage, record, is_decided):

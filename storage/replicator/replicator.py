@@ -177,8 +177,8 @@ class Replicator:
     async def _pull_lost(self, numbers: Iterable[int], report: ReplicationReport) -> None:
         filled = set(numbers) - report.unfilled
         peers = {number: peer for number, peer in self._replicas.items() if number in filled}
-        until = at_milliseconds(self._now_ms() - self._settle_ms)
-        lost = LostRecords(self._placement, peers, self._local, self._duty, report.silent, until)
+        is_old = partial(self._is_settled, report=report)
+        lost = LostRecords(self._placement, peers, self._local, self._duty, report.silent, is_old)
         report.records_failed += await lost.pull()
 
     async def _inherit(self, peer: Replica, report: ReplicationReport) -> None:

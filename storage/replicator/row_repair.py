@@ -17,7 +17,7 @@ from storage.duties.worker_pool import work_off, workers_for
 from storage.model.collections import Collections
 from storage.model.container import ContainerRecord
 from storage.model.errors import StoreError
-from storage.model.mutation import Mutation, Outcome, PutAccount, PutContainer, PutRow, Status
+from storage.model.mutation import Mutation, PutAccount, PutContainer, PutRow, Status
 from storage.model.paging import PageRequest
 from storage.model.row import Counters, Row
 from storage.model.shards import SHARD_MAP, is_retired, is_shard, shard_map
@@ -42,6 +42,7 @@ ROW_SIZE_BYTES = 256  # an estimate
 SPLIT_GRACE_MS = 3_600_000
 """How long a first split postpones repairs; it may be paused, or wait for a full device."""
 
+_FAILURES = frozenset((Status.FULL, Status.DAMAGED))
 _ALONE = Branch("replicator: a row that only one peer has was seen to by the records of its name")
 _RELEASED = Branch("replicator: a device banned rows for a deletion that had been given up")
 log = get_logger()
@@ -53,7 +54,8 @@ class RowReport:
 
     Attributes:
         brought: rows copied to the device.
-        failed: names for which it is not known yet whether they should be listed.
+        failed: copies that the device refused, and names for which it is not known yet whether
+            they should be listed.
     """
 
     brought: int = 0
@@ -169,7 +171,7 @@ class RowRepair:
             # the peer.
             account = account or await peer.read(reads.ACCOUNT, name_hash)
             if account is not None:
-                await self._take([PutAccount(name_hash, account)])
+                await self._take([PutAccount(name_hash, account)], report)
                 owner = Owner(name_hash, name_hash, account.id)
                 await self._bring_rows(_Collection(peer, others, owner, None, *rest))
             return report
@@ -182,7 +184,9 @@ class RowRepair:
             return report
         account_hash = self._store.hasher(container.account)
         # One peer's record is decided too: with the device's copy, both voters have it.
-        await self._take([PutContainer(account_hash, name_hash, container, is_decided=True)])
+        await self._take(
+            [PutContainer(account_hash, name_hash, container, is_decided=True)], report
+        )
         if is_retired(container):
             return report  # each device purges these rows
         for owner_id in (container.id, versions_id(container.id)):
@@ -294,9 +298,14 @@ class RowRepair:
                 return
             group = asks[at : at + GROUP_ROWS_MAX]
             await self._duty.spend(len(group) * ROW_SIZE_BYTES, len(group))
-            if any(one.status == Status.BANNED for one in await self._take(group)):
+            statuses = await self._take(group, rows.report)
+            if Status.BANNED in statuses:
                 await self._release(rows)
-            rows.report.brought += len(group)
+            elif statuses == {Status.ACCEPTED}:
+                rows.report.brought += len(group)
+            elif Status.AHEAD in statuses and rows.container is not None:
+                # An account is exempt: it keeps a row from a wrong clock until the next report.
+                rows.report.failed += 1
 
     async def _was_retired(self, owner: Owner) -> bool:
         """Return whether the rows were handed over to other shards since the comparison started."""
@@ -369,11 +378,14 @@ class RowRepair:
             log.info("cannot release a container; will retry", reason=str(error))
         rows.report.failed += 1
 
-    async def _take(self, group: Sequence[Mutation]) -> list[Outcome]:
+    async def _take(self, group: Sequence[Mutation], report: RowReport) -> set[int]:
+        """Store a group, and return its statuses. A failure of the device goes into the report."""
         try:
-            return await self._local.take(group, COMMIT_DEADLINE_S)
+            statuses = {one.status for one in await self._local.take(group, COMMIT_DEADLINE_S)}
         except (DeviceUnavailableError, CommitUnknownError) as error:
             raise ReplicaFailedError(self._local.number, str(error)) from error
+        report.failed += bool(statuses & _FAILURES)
+        return statuses
 
 
 def _settled(rows: _Collection, found: Mapping[bytes, Row]) -> dict[bytes, Row]:

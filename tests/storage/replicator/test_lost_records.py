@@ -81,6 +81,22 @@ async def test_a_newcomer_gets_all_pages_of_lost_records(autojump_clock, has_sil
         assert len(await env.devices[3].replica.read(reads.DAMAGES, b"", 100)) == 7
 
 
+async def test_a_newcomer_waits_for_a_recent_lost_record(autojump_clock):
+    async with memory_store(devices=4, replicas=4) as env:
+        old, new, known = build_ring(3, 3), ring_without_device_2(), env.placement.known
+        coming = Placement(new, new, {0: new}, known)
+        env.placement.adopt(Placement(old, old, {0: old}, known, coming, Way()))
+        await put(env, await made(env), "key", SMALL)
+        for number in range(3):
+            await damage(env, number, "key")
+        replicator = replicator_of(env, 3)
+        for _ in range(2):  # the first pass copies the rows
+            report = await replicator.run_once()
+        assert not replicator.is_filled_by(report)
+        await fill(env, 3)
+        assert len(await env.devices[3].replica.read(reads.DAMAGES, b"", 100)) == 1
+
+
 async def test_an_older_write_on_the_newcomer_does_not_hide_a_loss(autojump_clock):
     async with memory_store(devices=4, replicas=4) as env:
         old, new, known = build_ring(3, 3), ring_without_device_2(), env.placement.known

@@ -1,4 +1,6 @@
-"""A new voter's proof covers all earlier writes, also those that a faster clock has dated."""
+"""A new voter's proof covers all earlier rows, even if its clock is behind or its disk is full."""
+
+from unittest.mock import patch
 
 import pytest
 import trio
@@ -63,6 +65,28 @@ async def test_an_acknowledged_row_stays_on_a_majority(autojump_clock, bucket, b
     step(env, Way(joined=1, left=1))
     bucket.replicas[0].failed = "down"
     assert [one.name for one in await env.store.list_objects(bucket.record, Query())] == ["o"]
+
+
+@pytest.mark.parametrize("trouble", ["clock", "space for a row", "space for a container"])
+async def test_a_refused_copy_fails_the_proof(autojump_clock, trouble):
+    async with memory_store(devices=4, replicas=4) as env:
+        step(env, Way())
+        bucket, replicator = await Bucket.create(env), replicator_of(env, 3)
+        await trio.sleep(4 * SETTLE_S)
+        if trouble != "space for a container":
+            await replicator.run_once()
+        row = PutRow(*bucket.hashes, bucket.record.id, "o", Row(env.clock.now(), False))
+        await bucket.commit(row, 0, 2)
+        step(env, Way(joined=1))
+
+        set_clock(env, -15 if trouble == "clock" else 0)
+        room_bytes = 2**30 if trouble == "clock" else 1000
+        with patch.object(env.devices[3].writer, "_room_bytes", return_value=room_bytes):
+            assert not replicator.is_filled_by(await replicator.run_once())
+        set_clock(env, 0)
+        await trio.sleep(2 * SETTLE_S)
+        assert replicator.is_filled_by(await replicator.run_once())
+        assert await bucket.replicas[3].read(reads.ROW, bucket.record.id, "o") == row.row
 
 
 async def test_later_writes_do_not_delay_the_proof(autojump_clock, bucket):
