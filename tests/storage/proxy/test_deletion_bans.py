@@ -4,6 +4,7 @@ import random
 from contextlib import suppress
 from functools import reduce
 from itertools import combinations
+from unittest.mock import patch
 
 import pytest
 import trio
@@ -12,11 +13,17 @@ from storage.container import bans
 from storage.device.transaction import PROMISES
 from storage.duties.duty import free_duty
 from storage.model.container import newer_container
-from storage.model.errors import ContainerNotEmptyError, OutcomeUnknownError, StoreError
+from storage.model.errors import (
+    ContainerNotEmptyError,
+    OutcomeUnknownError,
+    StoreError,
+    UnavailableError,
+)
 from storage.model.mutation import Promise, PutContainer, PutRow, Status
 from storage.model.row import Row
 from storage.model.timestamp import HybridClock, process_id
 from storage.placement.voters import Placement, Way
+from storage.proxy.agreement.container_registers import ContainerRegisters
 from storage.proxy.agreement.voters import Voters
 from storage.proxy.engine import Attributes
 from storage.proxy.settings import EngineSettings
@@ -26,6 +33,7 @@ from storage.replica.interface import ReadNotOfferedError, ReplicaFailedError
 from storage.replicator.replicator import Replicator
 from storage.writer.client import DeviceUnavailableError
 from tests.storage.memory_store import BytesBody, build_ring, memory_store
+from tests.storage.proxy.test_failed_overwrites import Subject
 
 PLAIN = Attributes("text/plain", {}, {})
 SETTLE_S = 30
@@ -128,6 +136,10 @@ async def growing(autojump_clock):
         )
 
 
+def failing_release():
+    return patch.object(ContainerRegisters, "release", side_effect=UnavailableError("injected"))
+
+
 async def test_an_object_survives_two_unfinished_rounds(bucket, autojump_clock):
     await bucket.abandon("deleted", promised_by=(0, 1), stored_by=(0,))
     await bucket.abandon("changed", promised_by=(1, 2), stored_by=(1,))
@@ -136,6 +148,31 @@ async def test_an_object_survives_two_unfinished_rounds(bucket, autojump_clock):
         await bucket.put()
     await bucket.put()
     assert await bucket.exists_without(1)
+
+
+async def test_a_write_that_cannot_lift_a_ban_is_not_acknowledged(bucket, autojump_clock):
+    await bucket.abandon("deleted", promised_by=(0, 1, 2))
+    with failing_release() as release, pytest.raises(UnavailableError):
+        await bucket.put()
+    release.assert_called()
+    assert await bucket.banned(0, 1, 2) == [0, 1, 2]
+    assert await bucket.store.object(bucket.record, "o") is None
+    await bucket.put()
+    with pytest.raises(ContainerNotEmptyError):
+        await bucket.store.delete_container("a", "c")
+
+
+async def test_a_reader_that_cannot_lift_a_ban_returns_no_unlisted_object(bucket, autojump_clock):
+    subject = Subject(bucket.memory, bucket.record)
+    await subject.fail(lambda _: subject.put(b"unfinished"), 0)
+    await bucket.abandon("deleted", promised_by=(1, 2))
+    with subject.without(2):
+        with failing_release() as release, pytest.raises(UnavailableError):
+            await subject.read()
+        release.assert_called()
+        assert await subject.read() == b"unfinished"
+    with pytest.raises(ContainerNotEmptyError):
+        await bucket.store.delete_container("a", "c")
 
 
 @pytest.mark.parametrize("has_promised", [False, True])

@@ -53,6 +53,18 @@ async def test_the_last_file_is_copied_to_the_other_voters(autojump_clock, bucke
     assert (await bucket.get("o"), bucket.unnamed()) == (DATA, set())
 
 
+@pytest.mark.parametrize("policy", [CODED])
+async def test_the_last_record_of_a_coded_object_is_copied_to_its_voters(autojump_clock, bucket):
+    await bucket.put("o", DATA)
+    holder, *others = (await bucket.where()).voters
+    for number in others:
+        bucket.memory.devices[number].writer.trash.is_enabled = False
+    await bucket.trash(fragments=False)
+    assert await bucket.review() == 1
+    bucket.replicas[holder].failed = "pulled"
+    assert await bucket.get("o") == DATA
+
+
 async def test_a_damaged_file_is_not_copied_to_the_other_voters(autojump_clock, bucket):
     record = await bucket.put("o", DATA)
     holder = await trash_on_one_voter(bucket)

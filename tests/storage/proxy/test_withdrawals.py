@@ -6,15 +6,21 @@ from unittest.mock import patch
 
 import pytest
 
+from storage.device.events import read_events
 from storage.device.transaction import Transaction
 from storage.model.errors import OutcomeUnknownError, UnavailableError
+from storage.model.event import LISTENERS
 from storage.model.mutation import AmendObject, PutObject
+from storage.model.version_rows import VersionQuery
 from storage.proxy.agreement.quorum import Verdict
 from storage.proxy.agreement.voters import Voters
+from storage.proxy.engine import Versioning
+from storage.proxy.payloads.copying import set_aside
 from storage.replica import reads
 from tests.storage.memory_store import memory_store
 from tests.storage.pauses import paused
 from tests.storage.proxy.test_failed_overwrites import Subject
+from tests.storage.replicator.test_handoff_return import rot
 
 OLD, NEW = b"old", b"new"
 
@@ -104,3 +110,29 @@ async def test_a_new_name_is_withdrawn(subject):
     for half in halves(subject):
         await write_ahead(subject, half)
         assert await count_records(subject) == 0
+
+
+async def test_a_withdrawal_takes_back_its_own_event_and_no_other(subject):
+    await subject.store.update_container("a", "c", dict.fromkeys(LISTENERS, "1"))
+    subject.container = await subject.store.container("a", "c")
+    acknowledged = await subject.put(OLD)
+    await write_ahead(subject, halves(subject)[0])
+    for device in subject.memory.devices.values():
+        with device.index.snapshot() as snapshot:
+            events = [one.event.id for one in read_events(snapshot, 0, 10)]
+        assert events == [acknowledged.changed]
+    assert await subject.read() == OLD
+
+
+@pytest.mark.parametrize("subject", [3], indirect=True)
+async def test_a_failed_version_without_a_payload_uncovers_the_acknowledged_one(subject):
+    await subject.put(OLD, Versioning.ENABLED)
+    holder = subject.voters[0]
+    await subject.fail(lambda _: subject.put(NEW, Versioning.ENABLED), holder)
+    replica = subject.memory.devices[holder].replica
+    failed = await replica.read(reads.NEWEST, subject.name.prefix)
+    rot(subject.memory, holder, failed.payload_id)
+    await set_aside(replica, subject.name.prefix, failed.write_id)
+    assert await subject.read() == OLD
+    assert len(await replica.read(reads.RECORDS, subject.name.prefix)) == 1
+    assert len(await subject.store.list_versions(subject.container, VersionQuery())) == 1

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import pytest
 import trio
 
@@ -17,7 +19,7 @@ from storage.placement.epochs import Epochs
 from storage.placement.voters import Placement
 from storage.proxy.engine import Attributes, Versioning
 from storage.replica import reads
-from storage.replica.interface import ReplicaFailedError
+from storage.replica.interface import ReadNotOfferedError, ReplicaFailedError
 from storage.replicator import collection_return
 from storage.replicator.collection_return import CollectionReturn
 from storage.replicator.losses import record_loss
@@ -247,7 +249,15 @@ async def test_a_container_that_changes_after_the_comparison_stays(autojump_cloc
         assert rows_on(env, left, container) == rows > 0
 
 
-@pytest.mark.parametrize("doubt", ["", "silent", "unfilled", "accepted loss", "edited rings"])
+async def read_without_losses(replica, what, *arguments):
+    if what is reads.ACCEPTED_LOSS:
+        raise ReadNotOfferedError(replica.number, "0.4.0")
+    return await type(replica).read(replica, what, *arguments)
+
+
+@pytest.mark.parametrize(
+    "doubt", ["", "silent", "unfilled", "accepted loss", "edited rings", "older release"]
+)
 @pytest.mark.parametrize("write", ["creation", "update"])
 async def test_a_failed_write_goes_unless_voters_may_have_lost_it(
     former, write, doubt, autojump_clock
@@ -264,6 +274,8 @@ async def test_a_failed_write_goes_unless_voters_may_have_lost_it(
     former.placement.epoch = 0 if doubt == "edited rings" else 1
     if doubt == "accepted loss":
         await record_loss(former.store, former.voter)
+    if doubt == "older release":
+        former.voter.read = partial(read_without_losses, former.voter)
     former.voter.is_filled = doubt != "unfilled"
     former.voter.failed = "pulled" if doubt == "silent" else None
     await forget(former, former.left)
