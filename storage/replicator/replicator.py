@@ -287,6 +287,8 @@ class Replicator:
         at_ms = milliseconds(changed)
         if at_ms <= self._now_ms() - self._settle_ms:
             return True
+        if self._store.clock.ahead_ms and self._is_ahead(changed):
+            return True  # the clock was set back, so the date does not tell the age
         _YOUNG.reached()
         report.young += 1
         report.unsettled += self._may_precede_wait(at_ms)

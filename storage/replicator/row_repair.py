@@ -298,14 +298,21 @@ class RowRepair:
                 return
             group = asks[at : at + GROUP_ROWS_MAX]
             await self._duty.spend(len(group) * ROW_SIZE_BYTES, len(group))
-            statuses = await self._take(group, rows.report)
-            if Status.BANNED in statuses:
-                await self._release(rows)
-            elif statuses == {Status.ACCEPTED}:
-                rows.report.brought += len(group)
-            elif Status.AHEAD in statuses and rows.container is not None:
-                # An account is exempt: it keeps a row from a wrong clock until the next report.
-                rows.report.failed += 1
+            await self._take_rows(rows, group)
+
+    async def _take_rows(self, rows: _Collection, group: Sequence[PutRow]) -> None:
+        statuses = await self._take(group, rows.report)
+        if Status.BANNED in statuses:
+            await self._release(rows)
+        elif statuses == {Status.ACCEPTED}:
+            rows.report.brought += len(group)
+        elif Status.AHEAD in statuses and rows.container is not None:
+            rows.report.failed += 1
+        elif Status.AHEAD in statuses and len(group) > 1:
+            # An account keeps a row from a wrong clock until the container's next report. That
+            # row need not be copied, but it makes the device refuse its whole group.
+            for row in group:
+                await self._take_rows(rows, [row])
 
     async def _was_retired(self, owner: Owner) -> bool:
         """Return whether the rows were handed over to other shards since the comparison started."""
