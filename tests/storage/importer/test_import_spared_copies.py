@@ -205,9 +205,12 @@ async def test_a_copy_that_loses_to_a_failed_write_is_repeated(both, autojump_cl
 
 
 async def test_tags_stay_if_the_source_no_longer_supports_them(both, autojump_clock):
+    refused = []
+
     def lack_tagging(_method, target, answer):
         answer.headers.pop("x-amz-tagging-count", None)
         if "/a?tagging" in target:
+            refused.append(target)
             refuse(answer, 501)
 
     await both.create()
@@ -215,6 +218,7 @@ async def test_tags_stay_if_the_source_no_longer_supports_them(both, autojump_cl
     await both.run()
     both.tamper = lack_tagging
     assert (await both.run()).progress.tally.unchanged == 1
+    assert refused
     assert await both.new.tags("a") == ["imported"]
 
 
