@@ -92,6 +92,7 @@ class Containers:
         else:
             user = request.identity.user
             created = await self._defaults.create_container(account, name, user, changes, policy)
+        await self._announce(target, changes)
         return page(201 if created else 202)
 
     async def change(self, request: Request) -> Response:
@@ -101,6 +102,7 @@ class Containers:
         changes |= await self._prepare_acls(request, changes)
         await self._announce(request.target, changes)
         await self._engine.update_container(target.account, target.name, changes)
+        await self._announce(request.target, changes)
         return page(204)
 
     async def delete(self, request: Request) -> Response:
@@ -158,7 +160,11 @@ class Containers:
             raise refuse(str(error)) from error
 
     async def _announce(self, target: Target, changes: Mapping[str, str]) -> None:
-        """If synchronization was switched on, order that existing objects are sent, too."""
+        """If a change switches synchronization on, order that existing objects are sent, too.
+
+        Call this before the change, which may take effect although the request fails. Call it again
+        afterwards, because a keeper may have carried out the order with the old settings.
+        """
         if changes.get(SYNC_TO) or changes.get(SYNC_KEY):
             await note(self._engine, target.account, target.container)
 

@@ -21,7 +21,7 @@ from storage.s3.events.task import (
     TaskRefusedError,
     isolate_task,
 )
-from storage.swift.sync.notes import PAGE, Note, note, settle, waiting
+from storage.swift.sync.notes import PAGE, Note, advance, note, settle, waiting
 from storage.swift.sync.realms import SYNC_TO
 from storage.swift.sync.sending import (
     ContainerRefusedError,
@@ -59,25 +59,26 @@ async def send_existing(engine: Engine, synchronizer: Synchronizer) -> int:
                             reason=str(error),
                         )
                         failures[place] += _weight(error)
-                        continue
-                await settle(engine, one)
+                else:
+                    await settle(engine, one)
     return count
 
 
 async def _send(
     engine: Engine, synchronizer: Synchronizer, container: ContainerRecord, one: Note
 ) -> int:
-    """Send one object, or all objects of a container; return how many.
+    """Send one object, or all objects of a container, and remove the note; return how many.
 
     Raises:
         TaskFailedError: the other cluster does not accept the object yet, or accepts nothing now.
     """
     if one.object:
         await _try_send(synchronizer, container, one.object)
+        await settle(engine, one)
         return 1
-    count, failures, marker = 0, 0, one.marker
+    count, failures = 0, 0
     while True:
-        page = await engine.list_objects(container, Query(limit=PAGE, marker=marker))
+        page = await engine.list_objects(container, Query(limit=PAGE, marker=one.marker))
         for entry in page:
             try:
                 await _try_send(synchronizer, container, entry.name)
@@ -88,9 +89,11 @@ async def _send(
                 await note(engine, one.account, one.container, entry.name)
             count += 1
         if len(page) < PAGE:
+            await settle(engine, one)
             return count
-        marker = page[-1].name
-        await note(engine, one.account, one.container, marker=marker)
+        if (advanced := await advance(engine, one, page[-1].name)) is None:
+            return count  # a client has asked for a new pass, or another keeper is ahead
+        one = advanced
 
 
 async def _try_send(synchronizer: Synchronizer, container: ContainerRecord, name: str) -> None:

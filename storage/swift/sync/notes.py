@@ -6,10 +6,10 @@ from collections.abc import AsyncGenerator
 from contextlib import suppress
 from typing import NamedTuple
 
-from storage.model.errors import ObjectMissingError
+from storage.model.errors import ObjectMissingError, PreconditionFailedError
 from storage.model.listing import Query
 from storage.model.reserved import SYNCHRONIZED, SYSTEM_ACCOUNT
-from storage.proxy.engine import Attributes, BytesBody, Engine
+from storage.proxy.engine import Attributes, BytesBody, Condition, Engine, if_unchanged
 from storage.proxy.system_containers import ensure_container
 
 PAGE = 256
@@ -22,36 +22,43 @@ class Note(NamedTuple):
         container: its name.
         object: name of the object; empty for the whole container.
         marker: the last name in the container that has been processed.
+        write_id: tells it from a later note about the same thing.
     """
 
     account: str
     container: str
     object: str
     marker: str
+    write_id: bytes
 
 
-async def note(
-    engine: Engine, account: str, container: str, name: str = "", marker: str = ""
-) -> None:
+async def note(engine: Engine, account: str, container: str, name: str = "") -> None:
     """Store a note.
 
     Args:
         engine: the store.
         container: its name.
         name: the name of the object; empty for the whole container.
-        marker: the last name in the container that has been processed.
     """
-    notes = await ensure_container(engine, SYSTEM_ACCOUNT, SYNCHRONIZED)
-    attributes = Attributes("", {}, {"marker": marker} if marker else {})
-    place = _place(account, container, name)
-    await engine.put_object(notes, place, attributes, BytesBody(), size_bytes=0)
+    await _store(engine, _place(account, container, name), "", None)
+
+
+async def advance(engine: Engine, held: Note, marker: str) -> Note | None:
+    """Store the progress of a note, and return it; None if it was replaced or removed meanwhile."""
+    place = _place(held.account, held.container, held.object)
+    try:
+        write_id = await _store(engine, place, marker, if_unchanged(held.write_id))
+    except PreconditionFailedError:
+        return None
+    return held._replace(marker=marker, write_id=write_id)
 
 
 async def settle(engine: Engine, done: Note) -> None:
-    """Remove a note."""
+    """Remove a note, unless a later one has replaced it: that may be for another destination."""
     notes = await ensure_container(engine, SYSTEM_ACCOUNT, SYNCHRONIZED)
-    with suppress(ObjectMissingError):  # another node's keeper was faster
-        await engine.delete_object(notes, _place(done.account, done.container, done.object))
+    place = _place(done.account, done.container, done.object)
+    with suppress(ObjectMissingError, PreconditionFailedError):
+        await engine.delete_object(notes, place, if_unchanged(done.write_id))
 
 
 async def waiting(engine: Engine) -> AsyncGenerator[Note, None]:
@@ -64,10 +71,20 @@ async def waiting(engine: Engine) -> AsyncGenerator[Note, None]:
             held = await engine.object(notes, entry.name)
             if held is not None:
                 account, container, *rest = entry.name.split("/", 2)
-                yield Note(account, container, "".join(rest), held.system.get("marker", ""))
+                progress = held.system.get("marker", "")
+                yield Note(account, container, "".join(rest), progress, held.write_id)
         if len(page) < PAGE:
             return
         marker = page[-1].name
+
+
+async def _store(engine: Engine, place: str, marker: str, condition: Condition | None) -> bytes:
+    notes = await ensure_container(engine, SYSTEM_ACCOUNT, SYNCHRONIZED)
+    attributes = Attributes("", {}, {"marker": marker} if marker else {})
+    record = await engine.put_object(
+        notes, place, attributes, BytesBody(), size_bytes=0, condition=condition
+    )
+    return record.write_id
 
 
 def _place(account: str, container: str, name: str) -> str:
