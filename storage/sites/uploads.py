@@ -94,7 +94,8 @@ class UploadCopy:
                 await self._upload(bucket, upload, parts)
         for key, upload_id in ended:
             with self._site.request(), suppress(NoSuchUploadError):
-                await Multipart(store.world, store.clock, store).abort(bucket, key, upload_id)
+                if await self._is_standby(bucket):
+                    await Multipart(store.world, store.clock, store).abort(bucket, key, upload_id)
 
     async def _upload(self, bucket: ContainerRecord, upload: Upload, names: Sequence[str]) -> None:
         store, account = self._store, bucket.account

@@ -55,6 +55,18 @@ async def test_a_stalled_copy_spares_an_upload_that_began_after_the_promotion(
     assert await finish(b, upload, [part]) == DATA[:1000]
 
 
+async def test_a_stalled_copy_spares_an_upload_that_a_client_continues(sites, autojump_clock):
+    a, b = sites
+    (ended, first), _ = await start(a), await start(a)
+    await b.follow(a)
+    await copy_uploads(b)
+    await a.call("AbortMultipartUpload", "key", **ended)
+    async with paused(partial(copy_uploads, b), UploadCopy, "_upload"):
+        await b.operations.promote()
+        second = await add_part(b, ended, 2)
+    assert await finish(b, ended, [first, second]) == DATA
+
+
 @pytest.mark.parametrize(("owner", "method"), [(UploadCopy, "_bucket"), (Versions, "copy")])
 async def test_a_bucket_that_is_deleted_meanwhile_does_not_fail_the_copy(
     sites, owner, method, autojump_clock
