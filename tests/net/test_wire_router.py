@@ -321,11 +321,26 @@ def test_labels_count_what_passes_the_gateway_across_changes(wire: Lab, world: N
     assert [told[one.id] for one in meters] == [3 * 1028, 0, 2 * 1028]
 
 
+@pytest.mark.parametrize(("kind", "over"), [("ftp", "tcp"), ("sip", "udp"), ("sip", "tcp")])
+def test_the_kernel_accepts_a_helper(wire: Lab, world: None, kind: str, over: str) -> None:
+    trial = f'add table ip t; add ct helper ip t h {{ type "{kind}" protocol {over}; }}'
+    if subprocess.run(["unshare", "--net", "nft", trial], capture_output=True).returncode:
+        pytest.skip(f"this kernel has no conntrack helper for {kind}")
+    network, router, outside = routed(guest_port(11, OPEN))
+    helper = Helper(kind=kind, protocol=over, port=5060)
+    wire.reconcile(network, changed(router, helpers=(helper,), floating=()), outside)
+    assert f'type "{kind}"' in run(
+        f"ip netns exec {namespace(wire.cloud, router.id)} nft list ruleset"
+    )
+
+
 def test_a_helper_lets_tftp_answer_from_another_port(wire: Lab, world: None) -> None:
     port = guest_port(11, OPEN)
     network, router, outside = routed(port)
-    kinds = ("tftp", "udp", 69), ("ftp", "tcp", 21), ("sip", "udp", 5060), ("sip", "tcp", 5060)
-    helpers = tuple(Helper(kind=kind, protocol=over, port=at) for kind, over, at in kinds)
+    helpers = (
+        Helper(kind="tftp", protocol="udp", port=69),
+        Helper(kind="ftp", protocol="tcp", port=21),
+    )
     wire.reconcile(network, changed(router, helpers=helpers, floating=()), outside)
     ip("world", f"route add {OUTSIDE} via 192.0.2.1")
     run(f"nft flush chain inet {host_table(wire.cloud)} leaving")  # as on a flat network
