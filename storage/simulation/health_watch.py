@@ -14,7 +14,13 @@ from storage.simulation.activity import Activity, RunContext
 from storage.simulation.checker import ViolationError
 from storage.simulation.cluster import Cluster
 from storage.simulation.deaths import DEVICE_DIES, NODE_DIES, RETURNS
-from storage.simulation.faults import CLOCKS_SKEWED, DELETION_STALLS, SLOW_LINK, WRITER_STALLS
+from storage.simulation.faults import (
+    CLOCKS_SKEWED,
+    CREATION_STALLS,
+    DELETION_STALLS,
+    SLOW_LINK,
+    WRITER_STALLS,
+)
 from storage.simulation.inspection import expect
 from storage.simulation.machine import Machine
 
@@ -27,7 +33,7 @@ SURVIVED = frozenset(
         *("a node is cut off", "a node is cut off one way", SLOW_LINK, CLOCKS_SKEWED),
         *("an operator changes the devices", "an operator cancels a change"),
         *(DEVICE_DIES, NODE_DIES, RETURNS, "an operator removes a dead device"),
-        *(DELETION_STALLS, WRITER_STALLS),
+        *(CREATION_STALLS, DELETION_STALLS, WRITER_STALLS),
     )
 )
 """The faults that leave a readable copy of everything, though perhaps not for every node."""

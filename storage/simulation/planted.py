@@ -562,6 +562,11 @@ BUGS = {
         bucket_bugs.PURGE_BY_NAME,
         bucket_bugs.SLOW_DELETE_BUCKET,
     ),
+    "purging-creation": Bug(
+        "CreateBucket purges the hidden containers of its bucket, which others already use",
+        bucket_bugs.PURGE_AFTER_CREATION,
+        bucket_bugs.SLOW_CREATE_BUCKET,
+    ),
     "counted-reservations": Bug(
         "a write gets QuotaExceeded because a killed process has reserved the room",
         bucket_bugs.COUNTED_RESERVATIONS,

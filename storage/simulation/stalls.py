@@ -27,6 +27,7 @@ from storage.rpc.remote import RemoteReplica
 from storage.simulation.activity import SEED_MIN, Activity, RunContext
 from storage.simulation.cluster import REQUEST_DEADLINE_S
 from storage.simulation.faults import (
+    CREATION_STALLS,
     DELETION_STALLS,
     FRAGMENTS_WAIT,
     PACK_KINDS,
@@ -41,7 +42,7 @@ KEEPER_STALL_S_MAX = 4 * REQUEST_DEADLINE_S
 REQUEST_STALL_S_MAX = REQUEST_DEADLINE_S / 2
 REQUEST_STALLS_MAX = 3
 """Of each kind in a day, because the day lasts until the stalled clients have finished."""
-RATES = {DELETION_STALLS: 0.5, FRAGMENTS_WAIT: 0.5, WRITER_STALLS: 0.2}
+RATES = {CREATION_STALLS: 1.0, DELETION_STALLS: 0.5, FRAGMENTS_WAIT: 0.5, WRITER_STALLS: 0.2}
 CALM_SHARE = 0.5
 """The share of runs with stalled fragments that have no outages: a sweep needs all voters."""
 DESTRUCTIVE = (
@@ -127,6 +128,8 @@ class Stalls(Activity):
         patches = [self._patch(*at, DELETION_STALLS) for at in _BEFORE_DELETIONS]
         if self._run.seed >= SEED_MIN:
             patches.append(self._patch(Rotation, "_deliver", _erases_keys, DELETION_STALLS))
+        if CREATION_STALLS in self._run.cluster.faults.kinds:
+            patches.append(Patch(Containers, "create", self._create))
         # A run has only one of these, because two stalls could outlast a write's deadline.
         if self._stalls_fragments:
             patches.append(self._patch(Recorder, "store", _has_fragments, FRAGMENTS_WAIT))
@@ -145,6 +148,14 @@ class Stalls(Activity):
             return await real(instance, *arguments, **options)
 
         return Patch(holder, name, call)
+
+    async def _create(
+        self, real: Real, containers: Containers, account: str, name: str, *rest: Any, **named: Any
+    ) -> Any:
+        created = await real(containers, account, name, *rest, **named)
+        if created and not _is_inferred_container(account, name):
+            await self._stall(CREATION_STALLS, "the rest of a bucket's creation")
+        return created
 
     async def _stall(self, kind: str, where: str) -> None:
         process, is_request = owner.get(), kind != DELETION_STALLS or not _in_keeper()

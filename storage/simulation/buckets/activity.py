@@ -15,7 +15,11 @@ from storage.simulation.buckets.composites import Copies, LargeObjects, Uploads,
 from storage.simulation.buckets.leftovers import find_leftovers
 from storage.simulation.buckets.rules import Lifecycle, Policies, Quotas, VersionLimits
 from storage.simulation.buckets.session import GaveUpError
-from storage.simulation.buckets.successors import RecreatedAccounts, RecreatedBuckets
+from storage.simulation.buckets.successors import (
+    RacingCreators,
+    RecreatedAccounts,
+    RecreatedBuckets,
+)
 from storage.simulation.buckets.watch import NeedWatch
 from storage.simulation.buckets.workload import Workload
 from storage.simulation.checker import ViolationError
@@ -37,6 +41,7 @@ WORKLOADS: dict[type[Workload], float] = {
     Policies: 0.04,
     Quotas: 0.08,
     RecreatedBuckets: 0.15,
+    RacingCreators: 0.06,
     RecreatedAccounts: 0.08,
 }
 """Each workload, and the share of the runs that have it."""

@@ -24,8 +24,9 @@ from storage.proxy.engine import Engine
 from storage.proxy.listings.containers import Containers
 from storage.proxy.quotas.lease import QuotaLease
 from storage.simulation.buckets.rules import Quotas
-from storage.simulation.buckets.successors import RecreatedBuckets
+from storage.simulation.buckets.successors import RacingCreators, RecreatedBuckets
 from storage.simulation.buckets.workload import Workload
+from storage.simulation.faults import DELETION_STALLS
 from storage.simulation.patches import Patch, Real
 from storage.simulation.scenarios import ALONE, delayed, suffering
 
@@ -57,6 +58,15 @@ async def _purge_without_proof(real: Real, engine: Engine, bucket: ContainerReco
     await gather(purge, (*hidden_of(bucket), *tiers_of(bucket, engine.policies).values()))
 
 
+async def _purge_after_creation(
+    real: Real, buckets: Any, account: str, name: str, *rest: Any
+) -> Any:
+    created = await real(buckets, account, name, *rest)
+    if created and (bucket := await buckets._engine.container(account, name)):
+        await _purge_without_proof(real, buckets._engine, bucket)
+    return created
+
+
 async def _refuse_reserved(real: Real, lease: QuotaLease, *arguments: Any) -> None:
     try:
         await real(lease, *arguments)
@@ -75,6 +85,8 @@ SLOW_DELETE_BUCKET = (
     delayed(Containers, "delete", after_s=1.0),
     suffering(),
 )
+PURGE_AFTER_CREATION = (Patch(storage.s3.buckets.Buckets, "_make", _purge_after_creation),)
+SLOW_CREATE_BUCKET = (ALONE, with_workloads(RacingCreators), suffering(DELETION_STALLS))
 COUNTED_RESERVATIONS = (Patch(QuotaLease, "take", _refuse_reserved),)
 KILLED_NEAR_QUOTA = (
     ALONE,

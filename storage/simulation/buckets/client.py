@@ -30,9 +30,9 @@ _ABSENT = (NO_BUCKET, NO_KEY, "NoSuchVersion", "NoSuchBucketPolicy")
 class BucketClient(Session):
     """Uses either API at random where both have a request. Methods raise as `send` does."""
 
-    async def create_bucket(self) -> None:
+    async def create_bucket(self, apis: tuple[int, ...] = (S3, SWIFT)) -> None:
         """Create the bucket unless it exists; through Swift, in any storage policy."""
-        api, headers = self.choose(S3, SWIFT), {}
+        api, headers = self.choose(*apis), {}
         if api == SWIFT and self.run.cluster.shape.coded and self.chance(0.7):
             headers["x-storage-policy"] = "coded"
         request = Request("CreateBucket", "PUT", headers=headers, api=api)

@@ -13,8 +13,8 @@ from storage.simulation.buckets.client import POLICY
 from storage.simulation.buckets.history import Write
 from storage.simulation.buckets.session import NO_BUCKET, Request
 from storage.simulation.buckets.workload import Workload
-from storage.simulation.faults import DELETION_STALLS
-from storage.simulation.machine import SWIFT
+from storage.simulation.faults import CREATION_STALLS, DELETION_STALLS
+from storage.simulation.machine import S3, SWIFT
 
 POLL_INTERVALS_S = (0.01, 0.05, 0.2, 0.5)
 REAPER_S_MAX = 5.0
@@ -54,6 +54,19 @@ class RecreatedBuckets(_Successors):
             if not await self.client.exists():
                 break
         await self._fill()
+
+
+class RacingCreators(RecreatedBuckets):
+    """Two clients create the bucket, and one uses it while the other's request still runs."""
+
+    rounds = 4
+
+    def __init__(self, run: RunContext) -> None:
+        super().__init__(run)
+        run.cluster.faults.kinds.add(CREATION_STALLS)
+
+    async def _fill(self, key: str = "") -> None:
+        await self.race(partial(self.client.create_bucket, (S3,)), partial(super()._fill, key))
 
 
 class RecreatedAccounts(_Successors):

@@ -26,7 +26,11 @@ from storage.proxy.engine import Attributes, BytesBody
 from storage.simulation import cli, run, sweep
 from storage.simulation.activity import RunContext
 from storage.simulation.buckets.activity import Buckets, draw_workloads
-from storage.simulation.buckets.successors import RecreatedAccounts, RecreatedBuckets
+from storage.simulation.buckets.successors import (
+    RacingCreators,
+    RecreatedAccounts,
+    RecreatedBuckets,
+)
 from storage.simulation.checker import Checker, ViolationError, payload_bytes
 from storage.simulation.cluster import HOUR_S, SHAPES, Cluster
 from storage.simulation.doors.exchange import ACCOUNT
@@ -406,6 +410,7 @@ NEEDS = {
     "hasty-reaper": partial(has_workload, RecreatedAccounts),
     "trusted-clock": has_fragments_and_wrong_clocks,
     "purged-successor": partial(has_workload, RecreatedBuckets),
+    "purging-creation": partial(has_workload, RacingCreators),
     "unnoticed-restore": restores_a_site,
 }
 """Seeds without these are not started, to save time. They count as runs that found nothing."""
