@@ -337,10 +337,7 @@ def test_the_kernel_accepts_a_helper(wire: Lab, world: None, kind: str, over: st
 def test_a_helper_lets_tftp_answer_from_another_port(wire: Lab, world: None) -> None:
     port = guest_port(11, OPEN)
     network, router, outside = routed(port)
-    helpers = (
-        Helper(kind="tftp", protocol="udp", port=69),
-        Helper(kind="ftp", protocol="tcp", port=21),
-    )
+    helpers = (Helper(kind="tftp", protocol="udp", port=69),)
     wire.reconcile(network, changed(router, helpers=helpers, floating=()), outside)
     ip("world", f"route add {OUTSIDE} via 192.0.2.1")
     run(f"nft flush chain inet {host_table(wire.cloud)} leaving")  # as on a flat network

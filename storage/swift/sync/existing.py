@@ -91,9 +91,7 @@ async def _send(
         if len(page) < PAGE:
             await settle(engine, one)
             return count
-        if (advanced := await advance(engine, one, page[-1].name)) is None:
-            return count  # a client has asked for a new pass, or another keeper is ahead
-        one = advanced
+        one = await advance(engine, one, page[-1].name)
 
 
 async def _try_send(synchronizer: Synchronizer, container: ContainerRecord, name: str) -> None:

@@ -43,13 +43,15 @@ async def note(engine: Engine, account: str, container: str, name: str = "") -> 
     await _store(engine, _place(account, container, name), "", None)
 
 
-async def advance(engine: Engine, held: Note, marker: str) -> Note | None:
-    """Store the progress of a note, and return it; None if it was replaced or removed meanwhile."""
-    place = _place(held.account, held.container, held.object)
-    try:
-        write_id = await _store(engine, place, marker, if_unchanged(held.write_id))
-    except PreconditionFailedError:
-        return None
+async def advance(engine: Engine, held: Note, marker: str) -> Note:
+    """Return a note with a new marker. Store it too, unless it was replaced or removed meanwhile.
+
+    The caller goes on in either case, or a client that keeps repeating its settings could keep
+    every pass from reaching the end.
+    """
+    place, write_id = _place(held.account, held.container, held.object), held.write_id
+    with suppress(PreconditionFailedError):
+        write_id = await _store(engine, place, marker, if_unchanged(write_id))
     return held._replace(marker=marker, write_id=write_id)
 
 

@@ -53,3 +53,12 @@ async def test_a_pass_during_the_request_skips_nothing(pair, autojump_clock, met
         await pair.settle()
     await pair.settle()
     assert (await pair.two("GET", "e")).lines == NAMES
+
+
+async def test_repeating_the_settings_does_not_hold_up_a_pass(pair, autojump_clock, monkeypatch):
+    monkeypatch.setattr(existing, "PAGE", 2)
+    await fill_unsynchronized(pair)
+    await synchronize_with(pair, "e")
+    async with paused(pair.settle, Synchronizer, "send", after=True):
+        await synchronize_with(pair, "e")
+    assert (await pair.two("GET", "e")).lines == NAMES
