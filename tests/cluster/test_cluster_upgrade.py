@@ -1,5 +1,6 @@
 """A cluster of the released version becomes today's node by node, while a client writes."""
 
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -15,9 +16,9 @@ pytestmark = [pytest.mark.long, pytest.mark.slow]
 RELEASED = Path(__file__).parents[2] / "build" / "8145d16" / ".venv" / "bin" / "atoll"
 
 
-def is_whole(node):
+def is_whole(node, devices=3):
     fleet = node.fleet()
-    is_at_rest = fleet["rings"]["stage"] == "rest" and len(fleet["devices"]) == 3
+    is_at_rest = fleet["rings"]["stage"] == "rest" and len(fleet["devices"]) == devices
     return is_at_rest and fleet["under_replicated"] == 0
 
 
@@ -29,11 +30,12 @@ def test_node_by_node(nodes):  # noqa: F811
     assert first.atoll("cluster", "init", "--address", seed).returncode == 0
     first.start(*FLAGS)
     login, token = log_in(first), first.atoll("cluster", "token").stdout.strip()
-    for node in nodes[1:]:
+    for devices, node in enumerate(nodes[1:], 2):
         join = ("node", "join", seed, "--token", token, "--address", free_address())
         assert node.atoll(*join, patience_s=PATIENCE_S).returncode == 0
         node.start(*FLAGS)
-    wait_for(lambda: is_whole(first), PATIENCE_S)
+        # In 0.1.0, a join fails if the previous one's ring change takes a step meanwhile.
+        wait_for(partial(is_whole, first, devices), PATIENCE_S)
     rounds = []
     for number, node in enumerate(nodes):
         door, container = nodes[number - 1], f"round-{number}"
