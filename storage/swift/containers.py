@@ -163,8 +163,8 @@ class Containers:
         """If a change switches synchronization on, order that existing objects are sent, too.
 
         Call this before the change, which may take effect although the request fails. Call it again
-        afterwards, because a keeper may have carried out the order with the old settings. If both
-        happen, only the client's retry renews the order.
+        afterwards, because a keeper may have carried out the order with the old settings. If it
+        has, and the request then fails, only the client's retry renews the order.
         """
         if changes.get(SYNC_TO) or changes.get(SYNC_KEY):
             await note(self._engine, target.account, target.container)

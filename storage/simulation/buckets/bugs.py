@@ -87,7 +87,7 @@ SLOW_DELETE_BUCKET = (
 )
 PURGE_AFTER_CREATION = (Patch(storage.s3.buckets.Buckets, "_make", _purge_after_creation),)
 SLOW_CREATE_BUCKET = (ALONE, with_workloads(RacingCreators), suffering(DELETION_STALLS))
-"""That fault starts the activity of all stalls; the workload adds the one after a creation."""
+"""Without `DELETION_STALLS`, the run would lack `Stalls`, which also stalls the creations."""
 COUNTED_RESERVATIONS = (Patch(QuotaLease, "take", _refuse_reserved),)
 KILLED_NEAR_QUOTA = (
     ALONE,

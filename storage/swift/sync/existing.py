@@ -1,7 +1,8 @@
 """Sends what is still waiting: the contents of newly synchronized containers, and refused objects.
 
 A reconciler. The list of what is waiting is stored in the system's own account, with the progress
-for each container. So a keeper that restarts continues where it was.
+for each container. So a keeper that restarts continues where it was, unless a client has
+repeated or changed the container's settings since.
 """
 
 from __future__ import annotations
@@ -67,7 +68,7 @@ async def send_existing(engine: Engine, synchronizer: Synchronizer) -> int:
 async def _send(
     engine: Engine, synchronizer: Synchronizer, container: ContainerRecord, one: Note
 ) -> int:
-    """Send one object, or all objects of a container, and remove the note; return how many.
+    """Send one object, or all objects of a container, and settle the note; return how many.
 
     Raises:
         TaskFailedError: the other cluster does not accept the object yet, or accepts nothing now.

@@ -47,7 +47,8 @@ async def advance(engine: Engine, held: Note, marker: str) -> Note:
     """Return a note with a new marker. Store it too, unless it was replaced or removed meanwhile.
 
     The caller goes on in either case, or a client that keeps repeating its settings could keep
-    every pass from reaching the end.
+    every pass from reaching the end. A replaced note keeps its old write id here, so that `settle`
+    spares its successor.
     """
     place, write_id = _place(held.account, held.container, held.object), held.write_id
     with suppress(PreconditionFailedError):
