@@ -2,7 +2,7 @@
 
 from atoll.compiled import build_kind, choose
 
-__version__ = "0.5.0.dev0"
+__version__ = "0.5.0"
 IS_COMPILED = choose()
 """Whether the data path runs as compiled modules (`atoll.compiled`)."""
 BUILD_KIND = build_kind(IS_COMPILED)
