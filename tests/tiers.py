@@ -14,8 +14,11 @@ import pytest
 
 from tests import cost_record
 
-BUDGET_CPU_S = 440
-"""For the tests of `make test`. Installation, mypy and collection take the rest of ten minutes."""
+BUDGET_CPU_S = 200
+"""For the tests of `make test`, as measured by the machine that wrote the record.
+
+Even a machine with a third of its speed must install, check and test within ten minutes.
+"""
 NEEDS = {
     "guest": "boot a guest",
     "sandbox": "need root for a sandbox",
