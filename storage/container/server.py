@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from itertools import islice
 
 from blake3 import blake3
@@ -143,17 +144,7 @@ def put_row(txn: Transaction, ask: PutRow) -> Decision:
     is_mistaken = is_account and held is not None and txn.is_future(held.timestamp)
     if held is not None and held.timestamp >= ask.row.timestamp and not is_mistaken:
         return Decision(Outcome(Status.ACCEPTED, held.timestamp))
-    row_changes = txn.row_changes
-
-    def effect() -> None:
-        # An earlier mutation of the group may have changed the row. Most groups have only one row.
-        current = (
-            held if txn.row_changes == row_changes else read_row(txn.batch, ask.owner_id, name)
-        )
-        if current is None or current == held or current.timestamp < ask.row.timestamp:
-            _store_row(txn, ask, owner, name, current)
-
-    return Decision(ACCEPTED, effect)
+    return Decision(ACCEPTED, partial(_store_row, txn, ask, owner, name, held, txn.row_changes))
 
 
 def _is_outdated(owner: ContainerRecord, judged: bytes) -> bool:
@@ -169,7 +160,14 @@ def _store_row(
     owner: ContainerRecord | AccountRecord,
     name: bytes,
     held: Row | None,
+    row_changes: int,
 ) -> None:
+    """Store a row in place of `held`, which was read when the transaction had `row_changes`."""
+    if txn.row_changes != row_changes:  # an earlier mutation of the group may have changed it
+        current = read_row(txn.batch, ask.owner_id, name)
+        if current is not None and current != held and current.timestamp >= ask.row.timestamp:
+            return
+        held = current
     _replace_row(txn, owner, ask.owner_hash, ask.owner_id, name, held, ask.row)
     write_row(txn.batch, ask.owner_id, name, ask.row)
     txn.saw(ask.row.timestamp)

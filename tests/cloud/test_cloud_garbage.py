@@ -33,7 +33,7 @@ def collected(cloud: RunningCloud) -> dict[str, float]:
     return told("collected_objects")
 
 
-@pytest.mark.long
+@pytest.mark.sample(layout=[()])
 @pytest.mark.parametrize("layout", [(), ("--devices=4", "--policy=ec:2+2")])
 def test_requests_leave_no_cycles(cloud: RunningCloud, layout: tuple[str, ...]) -> None:
     cloud.start("--workers", "1", *layout, *EAGER)

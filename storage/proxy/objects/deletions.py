@@ -335,8 +335,7 @@ class Deletions:
             self._recorder.require_unlocked(held, is_locked)
             return sight, held
 
-        async def attempt(ballot: Ballot | None) -> None:
-            sight, held = await look(ballot)
+        async def attempt(ballot: Ballot | None, sight: Sight, held: ObjectRecord) -> None:
             found.append(held)
             timestamp = self._clock.now() if ballot is None else ballot.timestamp
             grave = buried(held, timestamp)
@@ -366,7 +365,8 @@ class Deletions:
                 try:
                     if attempts.has_rounds:
                         await look()
-                    await attempt(await attempts.ballot())
+                    ballot = await attempts.ballot()
+                    await attempt(ballot, *await look(ballot))
                     break
                 except Exception as error:
                     attempts.failure = error
