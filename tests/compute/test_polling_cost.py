@@ -18,7 +18,7 @@ PERCENT_MAX = 0.5
 """`benchmarks/billing.py` allows the rest for storing the samples."""
 
 
-async def test_polling_is_cheap(tmp_path, record_property):
+async def test_polling_is_cheap(tmp_path):
     with closing(QemuRig(tmp_path, Path())) as rig:
         async with rig.open() as driver:
             guests = [guest(rig.new_disk(), ports=(new_id(),)) for _ in range(GUESTS)]
@@ -46,5 +46,4 @@ async def test_polling_is_cheap(tmp_path, record_property):
                 for spec in guests:
                     await driver.forget(spec.id)
     percent = 100 * (100 * per_guest_s) / MeteringSettings().guest_interval_s
-    record_property("percent", percent)
     assert 0 < percent <= PERCENT_MAX
