@@ -17,7 +17,7 @@ from tests import cost_record
 BUDGET_CPU_S = 200
 """For the tests of `make test`, as measured by the machine that wrote the record.
 
-Even a machine with a third of its speed must install, check and test within ten minutes.
+Even a machine that is three times slower must install, check and test within ten minutes.
 """
 NEEDS = {
     "guest": "boot a guest",

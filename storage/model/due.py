@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator
+from collections.abc import Iterator
 from enum import IntEnum
 from typing import Any, Final, NamedTuple
 
 from storage.model.checksum import has_valid_checksum, unpack
 from storage.model.index import Snapshot
-from storage.model.object import PREFIX_SIZE_BYTES
-from storage.model.timestamp import milliseconds
+from storage.model.timestamp import DRIFT_MS_MAX, milliseconds
 
 TABLE: Final = "due"
 ROW_PATIENCE_S: Final = 60
@@ -65,24 +64,9 @@ def owed_row_key(prefix: bytes, changed: bytes) -> bytes:
     return due_key(at_s, DueKind.LIST_NAME, prefix + changed)
 
 
-def read_owed_rows(snapshot: Snapshot, prefixes: Container[bytes], changed: bytes) -> list[Due]:
-    """Return the notes that rows of some names may be missing, for writes up to a timestamp.
-
-    The table is not sorted by name. So this seeks the notes of each second that has any entry.
-    """
-    notes: list[Due] = []
-    start, last_s = b"", int.from_bytes(owed_row_key(b"", changed)[:8])
-    while (found := snapshot.seek(TABLE, start)) is not None:
-        if (time_s := int.from_bytes(found[0][:8])) > last_s:
-            break
-        first = due_key(time_s, DueKind.LIST_NAME, b"")
-        for key, value in snapshot.scan(TABLE, first):
-            if not key.startswith(first):
-                break
-            if key[9 : 9 + PREFIX_SIZE_BYTES] in prefixes and has_valid_checksum(key, value):
-                notes.append(Due(key, key[8], key[9:], tuple(unpack(TABLE, key, value))))
-        start = (time_s + 1).to_bytes(8)
-    return notes
+def last_owed_row_s(now_ms: int) -> int:
+    """Return when the notes of all writes so far are due, also those from a clock that is ahead."""
+    return (now_ms + DRIFT_MS_MAX) // 1000 + ROW_PATIENCE_S
 
 
 def read_due(snapshot: Snapshot, now_s: int, limit: int, start: bytes = b"") -> Iterator[Due]:

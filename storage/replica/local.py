@@ -22,8 +22,9 @@ from storage.device.payload import (
     PayloadFolder,
 )
 from storage.device.timing import DiskTimer
-from storage.model.checksum import DamagedError
-from storage.model.due import read_owed_rows
+from storage.model.checksum import DamagedError, unpack
+from storage.model.due import TABLE as DUE
+from storage.model.due import owed_row_key
 from storage.model.fragments import (
     Fragment,
     file_name,
@@ -237,10 +238,9 @@ class LocalReplica:
             return self._payloads.path(name), 0
         return self._payloads.pack_path(place.pack), place.offset
 
-    async def owed_rows(self, prefixes: set[bytes], changed: bytes) -> list[OweRow]:
-        """Return the notes that rows of some names may be missing, for writes up to a timestamp."""
-        notes = await self._look(read_owed_rows, (prefixes, changed))
-        return [OweRow(note.key, *note.names) for note in notes]
+    async def owed_row(self, prefix: bytes, changed: bytes) -> OweRow | None:
+        """Return the note that the row of a write may be missing, if there is one."""
+        return await self._look(_owed_row, (prefix, changed))
 
     async def inline_payload(self, record: ObjectRecord) -> bytes:
         """Return an inline payload."""
@@ -348,6 +348,12 @@ def _is_no_vote(ask: Mutation) -> bool:
 
 def _no_digests(snapshot: Snapshot, shares: Sequence[Share]) -> list[bytes]:
     return [NO_DIGEST] * len(shares)
+
+
+def _owed_row(snapshot: Snapshot, prefix: bytes, changed: bytes) -> OweRow | None:
+    key = owed_row_key(prefix, changed)
+    value = snapshot.get(DUE, key)
+    return None if value is None else OweRow(key, *unpack(DUE, key, value))
 
 
 def _inline(snapshot: Snapshot, record: ObjectRecord, payloads: PayloadFolder) -> bytes:

@@ -42,7 +42,7 @@ from storage.device.packed_snapshot import read_inline
 from storage.model.account import AccountRecord, account_names, read_account
 from storage.model.checksum import DamagedError, unpack_body
 from storage.model.container import ContainerRecord, read_container
-from storage.model.due import Due, read_due, read_owed_rows
+from storage.model.due import Due, read_due
 from storage.model.event import Event
 from storage.model.fragments import (
     Fragment,
@@ -578,6 +578,5 @@ TRASH_OF_WRITE = Read("trash_of_write", entries_of_write, (plain,), _TRASHED, is
 SCANS: Final[set[object]] = {
     RANGE_STATES.function, SUBRANGE_STATES.function, SHARED_DIGESTS.function,
     RANGE_DIGESTS.function, RANGES.function, STRETCH.function, ROW_STRETCH.function, BANS.function,
-    read_owed_rows,
 }  # fmt: skip
 """The functions of the reads that run through `storage.replica.scans`."""

@@ -10,7 +10,7 @@ import trio
 from atoll.log import get_logger
 from atoll.ticking import rest
 from atoll.together import cancel_when, together
-from atoll.world import World
+from atoll.world import World, wall_ms
 from storage.duties.duty import Duty
 from storage.duties.failures import isolate, set_round_interval
 from storage.node.local_devices import LocalDevice
@@ -19,6 +19,7 @@ from storage.placement.rings_file import Stage
 from storage.replicator.collection_return import CollectionReturn
 from storage.replicator.damage_repair import DAMAGES_A_ROUND, DamageRepair
 from storage.replicator.handoff_return import HandoffReturn, ReturnReport
+from storage.replicator.note_return import return_notes
 from storage.replicator.obsolete import ObsoleteRecords
 from storage.replicator.replicator import ReplicationReport, Replicator
 from storage.settings import StorageSettings
@@ -183,6 +184,10 @@ class ReplicationDuty:
         is_complete &= step == self._node.follower.step_epoch
         if is_complete:
             self.complete[number] = epoch
+        if stage not in (Stage.REST, Stage.FILLING) and number not in rings.staying:
+            # The notes go first, because the change waits only for the records.
+            context = self._node.store.records.context
+            await return_notes(context, device.replica, wall_ms(self._world.clock))
         # Rings of epoch 0 may have been edited by hand, so that their voters lack everything.
         returned = await self._returns[number].run_once(self._obsolete if epoch else None)
         if stage is Stage.REST and device.replica.is_filled:

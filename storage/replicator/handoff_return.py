@@ -26,7 +26,7 @@ from storage.device.comparison import (
 from storage.duties.copying import copy_record
 from storage.duties.duty import Duty
 from storage.duties.failures import isolate
-from storage.model.mutation import Outcome, Status
+from storage.model.mutation import Mutation, Outcome, Status
 from storage.model.object import Where, object_prefix, outranks
 from storage.model.sums import RANGES_SIZE_BYTES, ring_key, subrange_of
 from storage.placement.voters import Placement, of_range
@@ -381,12 +381,13 @@ class HandoffReturn:
         """Pass notes about possibly missing rows on to the voters; return whether they have them.
 
         Without these notes nobody would add the rows: see `storage.proxy.registers.owed_rows`.
-        The notes of earlier writes are needed too, because a later write may list only other rows.
         """
-        if not copies:
-            return True
-        prefixes = {object_prefix(policy, one.name_hash) for one in copies}
-        notes = await self._local.owed_rows(prefixes, max(one.record.changed for one in copies))
+        notes: list[Mutation] = []
+        for one in copies:
+            prefix = object_prefix(policy, one.name_hash)
+            note = await self._local.owed_row(prefix, one.record.changed)
+            if note is not None:
+                notes.append(note)
         for voter in voters if notes else ():
             try:
                 await self._replicas[voter].commit(notes, COMMIT_DEADLINE_S)

@@ -7,7 +7,7 @@ import trio
 
 from storage.duties.copying import copy_record
 from storage.duties.duty import free_duty
-from storage.model.due import DueKind, owed_row_key
+from storage.model.due import owed_row_key
 from storage.model.mutation import Authority, OweRow, Promise, PutObject
 from storage.model.object import object_prefix
 from storage.proxy.engine import Attributes, BytesBody, Versioning
@@ -44,47 +44,20 @@ async def env(autojump_clock):
         yield env
 
 
-def note_of(prefix, record):
-    names = record.account, record.container, record.container_id, record.name
-    return OweRow(owed_row_key(prefix, record.changed), *names, record.created)
-
-
-async def notes_on(replica):
-    entries = await replica.read(reads.DUE_FROM, 2**32 - 1, 100, b"")
-    return [OweRow(one.key, *one.names) for one in entries if one.kind == DueKind.LIST_NAME]
-
-
 @pytest.mark.parametrize("error", [DeviceUnavailableError, CommitUnknownError])
 async def test_a_copy_stays_until_every_voter_knows_that_its_row_may_be_missing(
     env, autojump_clock, error
 ):
-    note, last = note_of(env.prefix, env.record), env.owners[-1]
+    record, last = env.record, env.owners[-1]
+    names = record.account, record.container, record.container_id, record.name
+    note = OweRow(owed_row_key(env.prefix, record.changed), *names, record.created)
     await env.former.take([note], 5)
     with patch.object(last, "commit", side_effect=error("injected")):
         await return_handoffs(env)
     assert 0 in await holders(env, env.name_hash)
     await return_handoffs(env)
     assert await holders(env, env.name_hash) == {1, 2, 3}
-    assert await notes_on(last) == [note]
-
-
-@pytest.mark.parametrize("pause_s", [0, 3])
-async def test_the_notes_of_earlier_writes_leave_with_a_name(env, autojump_clock, pause_s):
-    """A later write need not list all that an earlier one owes. Found by seed 1660022."""
-    notes = [note_of(env.prefix, env.record)]
-    for _ in range(2):
-        await trio.sleep(pause_s)
-        await put(env, env.container, env.record.name, OTHER)
-        await trio.sleep(0.1)
-        _, (copy,) = await env.owners[0].read(reads.BUNDLE, 0, [env.name_hash])
-        notes.append(note_of(env.prefix, copy.record))
-    assert await copy_record(copy, 0, env.owners[0], env.former, free_duty(env.world.clock))
-    of_other_name = note_of(object_prefix(0, env.hasher("AUTH_a", "c", "other")), env.record)
-    await env.former.take([*notes[:2], of_other_name], 5)
-    await return_handoffs(env)
-    assert await holders(env, env.name_hash) == {1, 2, 3}
-    for owner in env.owners:  # one of them has the writer's own note of the last write
-        assert {*await notes_on(owner)} - {notes[2]} == {*notes[:2]}
+    assert await last.owed_row(env.prefix, record.changed) == note
 
 
 async def test_a_damaged_copy_is_left_to_repair_if_a_voter_has_an_intact_one(env, autojump_clock):

@@ -1,0 +1,90 @@
+"""A device that leaves hands on its notes about missing rows. Found by seed 1660022."""
+
+from unittest.mock import patch
+
+import pytest
+import trio
+
+from storage.fleet.removal import plan_removal
+from storage.model.due import DueKind, owed_row_key
+from storage.model.errors import UnavailableError
+from storage.model.mutation import OweRow
+from storage.model.object import object_prefix
+from storage.replica import reads
+from storage.replicator import note_return
+from storage.simulation import machine
+from storage.simulation.cluster import Shape
+from tests.storage.fleet.test_healer import NAMES, play
+from tests.storage.memory_store import memory_store
+
+
+@pytest.fixture
+async def env(autojump_clock):
+    async with memory_store(devices=5, replicas=3) as env:
+        env.former, env.context = env.devices[0].replica, env.store.records.context
+        yield env
+
+
+def note_of(env, name, policy=0):
+    now, prefix = env.store.clock.now(), object_prefix(policy, env.hasher("AUTH_a", "c", name))
+    return OweRow(owed_row_key(prefix, now), "AUTH_a", "c", bytes(12), name, now)
+
+
+def voters_of(env, note):
+    return env.placement.object(0, env.hasher("AUTH_a", "c", note.name))
+
+
+async def notes_on(replica):
+    entries = await replica.read(reads.DUE_FROM, 2**32 - 1, 1000, b"")
+    return {OweRow(one.key, *one.names) for one in entries if one.kind == DueKind.LIST_NAME}
+
+
+async def test_each_voter_gets_all_notes_of_its_names(env, autojump_clock):
+    notes = [note_of(env, str(number % 20)) for number in range(60)]
+    await env.former.take([*notes, note_of(env, "of a removed policy", policy=7)], 5)
+    with patch.object(note_return, "GROUP_MAX", 4):
+        await note_return.return_notes(env.context, env.former, 0)
+    foreign = [note for note in notes if 0 not in voters_of(env, note)]
+    assert len(foreign) < len(notes)
+    for number in range(1, 5):
+        expected = {note for note in foreign if number in voters_of(env, note)}
+        assert await notes_on(env.devices[number].replica) == expected != set()
+
+
+async def test_a_minority_of_voters_is_not_enough(env, autojump_clock):
+    notes = (note_of(env, str(number)) for number in range(100))
+    note = next(one for one in notes if 0 not in voters_of(env, one))
+    await env.former.take([note], 5)
+    first, second, _ = (env.devices[number].replica for number in voters_of(env, note))
+    first.failed = "injected"
+    await note_return.return_notes(env.context, env.former, 0)
+    second.failed = "injected"
+    with pytest.raises(UnavailableError):
+        await note_return.return_notes(env.context, env.former, 0)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("replicas", [1, 3])
+def test_a_drained_device_hands_on_the_note_of_an_earlier_write(monkeypatch, replicas):
+    monkeypatch.setattr(machine, "DUTIES", ("replicator", "updater"))
+
+    async def drain(running):
+        node = running.node
+        container, name = await node.store.container("a", "c0"), NAMES[0]
+        record, name_hash = (
+            await node.store.object(container, name),
+            node.store.hasher("a", "c0", name),
+        )
+        key = owed_row_key(object_prefix(0, name_hash), record.changed)
+        key = key[:-1] + bytes([key[-1] ^ 1])  # not the note of the record's last change
+        note = OweRow(key, "a", "c0", container.id, name, record.created)
+        leaving = node.placement.object(0, name_hash)[0]
+        await node.replicas[leaving].commit([note], 5)
+        change = await plan_removal(running, [leaving], print)
+        await change.begin()
+        with trio.fail_after(50):
+            await change.follow(print)
+        for voter in node.placement.object(0, name_hash):
+            assert note in await notes_on(node.replicas[voter])
+
+    play(Shape(1, 4, replicas, 1), lambda scene: scene.worker.command(drain))
