@@ -142,6 +142,7 @@ def facts_of(report: Report) -> NodeFacts:
     asking = [one["status"] for one in roles if one["role"] in ASKING_ROLES]
     segments = _first(asking, "open_segments", {})
     complete = _first(keepers, "complete", {})
+    with_notes = _first(keepers, "devices_with_notes", ())
     announced = Announcement(recognize(report.get("version", "")), _first(keepers, "features", ()))
     return NodeFacts(
         epoch=min(
@@ -152,6 +153,7 @@ def facts_of(report: Report) -> NodeFacts:
         held={
             int(one["device"]): sum(int(one.get(table, 0)) for table in HELD_TABLES)
             + int(segments.get(str(one["device"]), 0))
+            + (int(one["device"]) in with_notes)
             for one in disks
             if "device" in one
         },

@@ -239,6 +239,7 @@ class Keeper:
             rings["repair"] = self._healer.state.facts()
         if self._replication is not None:
             rings["complete"] = self._replication.report_complete()
+            rings["devices_with_notes"] = self._replication.devices_with_notes()
             rings["replicated_bytes"] = self.duties["replicator"].spent_bytes
         if self._reconstruction is not None:
             rings["swept"] = self._node.follower.renew(self._reconstruction.swept)

@@ -13,6 +13,7 @@ from atoll.together import cancel_when, together
 from atoll.world import World, wall_ms
 from storage.duties.duty import Duty
 from storage.duties.failures import isolate, set_round_interval
+from storage.model.due import ROW_PATIENCE_S
 from storage.node.local_devices import LocalDevice
 from storage.node.node import Node
 from storage.placement.rings_file import Stage
@@ -58,6 +59,7 @@ class ReplicationDuty:
         self._settings = settings
         self._count = count
         self._duty = duty
+        self._notes_returned: dict[int, int] = {}  # by device, the epoch of the step
         self.facts: dict[str, object] = {}
         self.complete: dict[int, int] = {}
         self._steps: dict[int, int] = {}
@@ -106,6 +108,18 @@ class ReplicationDuty:
         working = {n for n, device in self._node.devices.items() if device.replica.failed is None}
         renew = self._node.follower.renew
         return {n: renew(epoch) for n, epoch in self.complete.items() if n in working}
+
+    def devices_with_notes(self) -> list[int]:
+        """Return the working devices that are leaving, and must still hand on their notes."""
+        follower, devices = self._node.follower, self._node.devices
+        if follower.rings.file.stage is not Stage.EMPTYING:
+            return []
+        return [
+            number
+            for number in sorted(devices.keys() & follower.rings.leaving)
+            if devices[number].replica.failed is None
+            and self._notes_returned.get(number) != follower.step_epoch
+        ]
 
     async def run(self) -> None:
         """Replicate and repair for ever."""
@@ -184,18 +198,25 @@ class ReplicationDuty:
         is_complete &= step == self._node.follower.step_epoch
         if is_complete:
             self.complete[number] = epoch
-        if stage not in (Stage.REST, Stage.FILLING) and number not in rings.staying:
-            # The notes go first, because the change waits only for the records.
-            context = self._node.store.records.context
-            await return_notes(context, device.replica, wall_ms(self._world.clock))
         # Rings of epoch 0 may have been edited by hand, so that their voters lack everything.
         returned = await self._returns[number].run_once(self._obsolete if epoch else None)
+        # The notes go last, because a late write can still bring a record and its note.
+        if returned.foreign == returned.returned and number in self.devices_with_notes():
+            await self._return_notes(number, device)
         if stage is Stage.REST and device.replica.is_filled:
             self._count("collections_forgotten", await self._forgetting[number].run_once())
         self._report(number, pulled, returned)
         if is_complete and not device.replica.is_filled:
             await self._node.local.give_vote(number, device.device_id, self._node.follower.rings)
             log.info("device filled", device=number)
+
+    async def _return_notes(self, number: int, device: LocalDevice) -> None:
+        context, step = self._node.store.records.context, self._node.follower.step_epoch
+        now_ms = max(wall_ms(self._world.clock), context.clock.latest_ms)
+        until_s = (now_ms + self._settings.clock_drift_ms_max) // 1000 + ROW_PATIENCE_S
+        with isolate(f"the notes about missing rows on device {number}"):
+            await return_notes(context, device.replica, until_s)
+            self._notes_returned[number] = step
 
     async def _drop_former_listings(
         self, number: int, device: LocalDevice, epoch: int, step: int

@@ -9,10 +9,13 @@ from __future__ import annotations
 
 from collections import defaultdict
 
-from storage.model.due import Due, DueKind, last_owed_row_s
+import trio
+
+from storage.model.due import Due, DueKind
 from storage.model.errors import UnavailableError
 from storage.model.mutation import OweRow
 from storage.model.object import POLICY_SIZE_BYTES, PREFIX_SIZE_BYTES
+from storage.placement.voters import Placement
 from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.quorum import Verdict
 from storage.proxy.registers.owed_rows import GROUP_MAX
@@ -20,32 +23,32 @@ from storage.replica import reads
 from storage.replica.interface import Replica
 
 
-async def return_notes(context: EngineContext, replica: Replica, now_ms: int) -> None:
-    """Copy a device's notes to the voters of their names. On cancel: some are copied.
-
-    Names on which it still votes are left out, because their writers will clear most of the notes.
+async def return_notes(context: EngineContext, replica: Replica, until_s: int) -> None:
+    """Copy the notes that are due by a time to their names' voters. On cancel: some are copied.
 
     Raises:
         UnavailableError: too few voters of a name accepted its notes.
         ReplicaFailedError: the device failed.
     """
-    until_s, start = last_owed_row_s(max(now_ms, context.clock.latest_ms)), b""
+    start = b""
     while page := await replica.read(reads.DUE_FROM, until_s, GROUP_MAX, start):
-        notes = defaultdict[tuple[int, ...], list[OweRow]](list)
+        groups, needed = defaultdict[int, list[OweRow]](list), set[tuple[int, ...]]()
         for due in page:
-            voters = _voters_of(context, due) if due.kind == DueKind.LIST_NAME else ()
-            if voters and replica.number not in voters:
-                notes[voters].append(OweRow(due.key, *due.names))
-        for voters, group in notes.items():
-            votes = await context.voters.write(dict.fromkeys(voters, group), voters)
+            if due.kind == DueKind.LIST_NAME and (voters := _voters_of(context.placement, due)):
+                needed.add(voters)
+                for number in voters:
+                    groups[number].append(OweRow(due.key, *due.names))
+        if needed:
+            votes = await context.voters.write(groups, *sorted(needed))
             if votes.verdict is not Verdict.ENOUGH:
                 raise UnavailableError("too few devices accepted the notes about missing rows")
         start = page[-1].key + b"\0"
+        await trio.lowlevel.checkpoint()  # cached reads do not yield, and a backlog can be long
 
 
-def _voters_of(context: EngineContext, note: Due) -> tuple[int, ...]:
-    """Return the voters of a note's name; none if its storage policy has been removed."""
+def _voters_of(placement: Placement, note: Due) -> tuple[int, ...]:
+    """Return the voters of a note's name; none if this node does not know its storage policy."""
     policy = int.from_bytes(note.subject[:POLICY_SIZE_BYTES])
-    if policy not in context.placement.policies:
+    if policy not in placement.policies:
         return ()
-    return context.placement.object(policy, note.subject[POLICY_SIZE_BYTES:PREFIX_SIZE_BYTES])
+    return placement.object(policy, note.subject[POLICY_SIZE_BYTES:PREFIX_SIZE_BYTES])

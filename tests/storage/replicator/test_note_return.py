@@ -11,7 +11,7 @@ from storage.model.errors import UnavailableError
 from storage.model.mutation import OweRow
 from storage.model.object import object_prefix
 from storage.replica import reads
-from storage.replicator import note_return
+from storage.replicator import duty, note_return
 from storage.simulation import machine
 from storage.simulation.cluster import Shape
 from tests.storage.fleet.test_healer import NAMES, play
@@ -41,13 +41,11 @@ async def notes_on(replica):
 
 async def test_each_voter_gets_all_notes_of_its_names(env, autojump_clock):
     notes = [note_of(env, str(number % 20)) for number in range(60)]
-    await env.former.take([*notes, note_of(env, "of a removed policy", policy=7)], 5)
+    await env.former.take([*notes, note_of(env, "of an unknown policy", policy=7)], 5)
     with patch.object(note_return, "GROUP_MAX", 4):
-        await note_return.return_notes(env.context, env.former, 0)
-    foreign = [note for note in notes if 0 not in voters_of(env, note)]
-    assert len(foreign) < len(notes)
+        await note_return.return_notes(env.context, env.former, 2**32 - 1)
     for number in range(1, 5):
-        expected = {note for note in foreign if number in voters_of(env, note)}
+        expected = {note for note in notes if number in voters_of(env, note)}
         assert await notes_on(env.devices[number].replica) == expected != set()
 
 
@@ -57,16 +55,22 @@ async def test_a_minority_of_voters_is_not_enough(env, autojump_clock):
     await env.former.take([note], 5)
     first, second, _ = (env.devices[number].replica for number in voters_of(env, note))
     first.failed = "injected"
-    await note_return.return_notes(env.context, env.former, 0)
+    await note_return.return_notes(env.context, env.former, 2**32 - 1)
     second.failed = "injected"
     with pytest.raises(UnavailableError):
-        await note_return.return_notes(env.context, env.former, 0)
+        await note_return.return_notes(env.context, env.former, 2**32 - 1)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("replicas", [1, 3])
-def test_a_drained_device_hands_on_the_note_of_an_earlier_write(monkeypatch, replicas):
+def test_a_drain_waits_for_the_note_of_an_earlier_write(monkeypatch, replicas):
     monkeypatch.setattr(machine, "DUTIES", ("replicator", "updater"))
+
+    async def return_late(*arguments):
+        await trio.sleep(10)  # the device has no records left by now
+        await note_return.return_notes(*arguments)
+
+    monkeypatch.setattr(duty, "return_notes", return_late)
 
     async def drain(running):
         node = running.node
