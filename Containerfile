@@ -26,8 +26,9 @@ COPY container/bin/ /usr/local/bin/
 COPY container/trim.sh /
 # A new named volume inherits the mode of its mount point, which lets any uid write to it.
 RUN sh /trim.sh && rm /trim.sh && mkdir -p -m 1777 /data /data1 /data2 /data3 /data4 /bitnami/minio/data
-# MinIO's Helm chart runs the entry point by this name.
-RUN ln -s /usr/local/bin/entrypoint /usr/bin/docker-entrypoint.sh
+# MinIO's Helm chart runs the entry point by this name, through `/bin/sh -ce`. Bash replaces itself
+# with that command. Dash would stay as process 1, and ignore the signal to stop.
+RUN ln -s /usr/local/bin/entrypoint /usr/bin/docker-entrypoint.sh && ln -sf bash /bin/sh
 
 # One layer, so that the removed files take no space.
 FROM scratch

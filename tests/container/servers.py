@@ -112,7 +112,10 @@ class Minio:
         finally:
             if self.process.poll() is None:
                 os.kill(self.pid, signal.SIGTERM)
-            self.process.wait(60)
+            try:
+                self.process.wait(60)
+            finally:
+                self.process.kill()  # or it would keep the ports from the next tests
         assert self.process.returncode == 0
 
 
