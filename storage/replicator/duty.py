@@ -110,7 +110,7 @@ class ReplicationDuty:
         return {n: renew(epoch) for n, epoch in self.complete.items() if n in working}
 
     def devices_with_notes(self) -> list[int]:
-        """Return the working devices that are leaving, and must still hand on their notes."""
+        """Return the working devices that are leaving, and may have notes that no voter has yet."""
         follower, devices = self._node.follower, self._node.devices
         if follower.rings.file.stage is not Stage.EMPTYING:
             return []
@@ -201,6 +201,8 @@ class ReplicationDuty:
         # Rings of epoch 0 may have been edited by hand, so that their voters lack everything.
         returned = await self._returns[number].run_once(self._obsolete if epoch else None)
         # The notes go last, because a late write can still bring a record and its note.
+        if returned.foreign:
+            self._notes_returned.pop(number, None)
         if returned.foreign == returned.returned and number in self.devices_with_notes():
             await self._return_notes(number, device)
         if stage is Stage.REST and device.replica.is_filled:

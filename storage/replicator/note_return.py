@@ -24,7 +24,7 @@ from storage.replica.interface import Replica
 
 
 async def return_notes(context: EngineContext, replica: Replica, until_s: int) -> None:
-    """Copy the notes that are due by a time to their names' voters. On cancel: some are copied.
+    """Copy the notes that are due by `until_s` to their names' voters. On cancel: some are.
 
     Raises:
         UnavailableError: too few voters of a name accepted its notes.
