@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 
 from storage.model.checksum import has_valid_checksum, unpack
 from storage.model.index import Snapshot
-from storage.model.timestamp import milliseconds
+from storage.model.timestamp import HybridClock, milliseconds
 
 TABLE: Final = "due"
 ROW_PATIENCE_S: Final = 60
@@ -62,6 +62,11 @@ def owed_row_key(prefix: bytes, changed: bytes) -> bytes:
     """
     at_s = milliseconds(changed) // 1000 + ROW_PATIENCE_S
     return due_key(at_s, DueKind.LIST_NAME, prefix + changed)
+
+
+def last_owed_row_s(clock: HybridClock, now_ms: int) -> int:
+    """Return when the notes of all writes so far are due, also those from a clock that is ahead."""
+    return (max(now_ms, clock.latest_ms) + clock.drift_ms_max) // 1000 + ROW_PATIENCE_S
 
 
 def read_due(snapshot: Snapshot, now_s: int, limit: int, start: bytes = b"") -> Iterator[Due]:

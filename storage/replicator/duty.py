@@ -13,7 +13,7 @@ from atoll.together import cancel_when, together
 from atoll.world import World, wall_ms
 from storage.duties.duty import Duty
 from storage.duties.failures import isolate, set_round_interval
-from storage.model.due import ROW_PATIENCE_S
+from storage.model.due import last_owed_row_s
 from storage.node.local_devices import LocalDevice
 from storage.node.node import Node
 from storage.placement.rings_file import Stage
@@ -214,8 +214,7 @@ class ReplicationDuty:
 
     async def _return_notes(self, number: int, device: LocalDevice) -> None:
         context, step = self._node.store.records.context, self._node.follower.step_epoch
-        now_ms = max(wall_ms(self._world.clock), context.clock.latest_ms)
-        until_s = (now_ms + self._settings.clock_drift_ms_max) // 1000 + ROW_PATIENCE_S
+        until_s = last_owed_row_s(context.clock, wall_ms(self._world.clock))
         with isolate(f"the notes about missing rows on device {number}"):
             await return_notes(context, device.replica, until_s)
             self._notes_returned[number] = step

@@ -11,10 +11,9 @@ from collections.abc import AsyncGenerator, Sequence
 from functools import partial
 from typing import Final
 
-from storage.model.due import ROW_PATIENCE_S, Due, DueKind
+from storage.model.due import Due, DueKind, last_owed_row_s
 from storage.model.object import PREFIX_SIZE_BYTES
 from storage.model.sites import Subject, is_followed
-from storage.model.timestamp import DRIFT_MS_MAX
 from storage.replica import reads
 from storage.replica.interface import Replica
 from storage.sites.site import Site
@@ -26,8 +25,7 @@ PAGE: Final = 512
 async def unlisted_versions(site: Site, accounts: Sequence[str]) -> AsyncGenerator[list[Subject]]:
     """Yield pages of versions whose rows are unconfirmed, from the devices that respond."""
     voters = site.store.records.context.voters
-    latest_ms = max(site.now_ms(), site.store.clock.latest_ms) + DRIFT_MS_MAX
-    until_s = latest_ms // 1000 + ROW_PATIENCE_S
+    until_s = last_owed_row_s(site.store.clock, site.now_ms())
     starts = dict.fromkeys(voters.replicas, b"")
     while numbers := [number for number in starts if number in voters.replicas]:
         pages = await voters.read_each(partial(_read_page, until_s, starts), numbers)
