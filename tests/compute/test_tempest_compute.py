@@ -28,6 +28,12 @@ NEED_GUESTS = (
     "|V293TestJSON.test_rebuild_volume_backed_server"
 )
 """Tests that do not skip themselves where no guest boots and no packet moves."""
+NEED_POWER_OFF = "test_stable_device_rescue_disk_virtio_with_volume_attached"
+"""Tests that are not run with real guests, because they expect `unrescue` to cut the power.
+
+Atoll shuts the rescue guest down, so that its repairs reach the disk. Tempest can log in to that
+guest meanwhile, and then takes it for the restored server.
+"""
 NEED_VLANS = "test_live_migration_with_trunk"
 """Tests that are not run on a kernel without `8021q`, where no subport becomes active."""
 SKIPPED = {
@@ -120,6 +126,6 @@ def test_with_real_guests(tmp_path: Path, tiny_image: Path) -> None:
     with two_hosts(tmp_path, *QUICK_LOGINS, *CROWDED) as hosts:
         told = furnish(hosts.one, tmp_path, tiny_image)
         packages = "tempest.api.compute", "tempest.scenario"
-        left_out = LEFT_OUT if has_vlans() else [*LEFT_OUT, NEED_VLANS]
+        left_out = [*LEFT_OUT, NEED_POWER_OFF, *([] if has_vlans() else [NEED_VLANS])]
         judge(run(tmp_path, told, *packages, left_out=left_out, workers=3), SKIPPED)
         check_in_order(hosts.one)
