@@ -5,11 +5,14 @@ from datetime import timedelta
 import pytest
 import trio
 
+from storage.model.due import owed_row_key
 from storage.model.errors import OutcomeUnknownError
 from storage.model.mutation import OweRow, PutAccount, PutObject
+from storage.model.object import object_prefix
 from storage.model.sites import Subject
-from storage.model.timestamp import ZERO
+from storage.model.timestamp import ZERO, at_milliseconds
 from storage.sites import mirror
+from storage.sites.unlisted import unlisted_versions
 from storage.sites.versions import Versions
 from tests.storage.s3.s3_harness import ApiError
 from tests.storage.sites import test_standby
@@ -261,3 +264,16 @@ async def test_a_comparison_finds_an_unlisted_write_of_a_former_primary(
         await a.follow(b)
         assert [name for name in names if await a.store.object(bucket, name)] == []
         assert [entry.name async for _, entry in a.operations.recovered()] == stored
+
+
+async def test_the_search_for_unlisted_writes_allows_the_configured_drift(sites, autojump_clock):
+    a, _ = sites
+    await a.put("key")
+    bucket = await a.store.container(ACCOUNT, "photos")
+    record = await a.store.object(bucket, "key")
+    a.store.clock.drift_ms_max = 600_000
+    prefix = object_prefix(0, a.store.hasher(ACCOUNT, "photos", "key"))
+    key = owed_row_key(prefix, at_milliseconds(a.site.now_ms() + 500_000))
+    for replica in a.store.records.context.voters.replicas.values():
+        await replica.take([OweRow(key, ACCOUNT, "photos", bucket.id, "key", record.created)], 5)
+    assert [len(page) async for page in unlisted_versions(a.site, [])] == [1]
