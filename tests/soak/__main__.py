@@ -2,6 +2,7 @@
 
 import argparse
 import io
+import json
 import os
 import shutil
 import signal
@@ -112,6 +113,8 @@ def main() -> int:
         title = f"Seed {options.seed}, {monitor.now_s() / 60:.1f} minutes: {failure or 'passed'}"
         for log in (*folder.glob("*.stderr"), *folder.glob("*/*.stderr")):
             shutil.copy(log, output)
+        samples = {"phases": monitor.phases, "series": monitor.series}
+        (output / "samples.json").write_text(json.dumps(samples))
         plots.draw(monitor, title, output / "plots.png")
         report(f"{title}\nThe timeline, logs and plots are in {output}.")
     if not failure:

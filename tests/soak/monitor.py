@@ -16,9 +16,6 @@ from tests.soak.growth import TOLERANCES, WINDOWS, find_growth
 from tests.soak.logs import check_line
 from tests.soak.sites import Primary
 
-DATA_MOVING_EVENTS = {"add_node", "add_disk", "drain_disk", "replace_disk", "fill_disk"}
-"""These take most of a run. The other events leave the shared CPU freer, so latency is up to
-five times lower then, and some orders of the events would look like growth."""
 SPEED_SAMPLES = 15  # at least 30 s
 _ONLY_PLOTTED = "disks", "health", "requests", "machine"
 
@@ -32,7 +29,7 @@ class Monitor:
         logged: how often the current release logged each event.
         overruns: exceeded time limits and growing latencies; they fail the run at its end.
         pulled: the folder of the disk that is being replaced, if any.
-        is_steady: whether the disks are filled, and no event distorts their usage.
+        is_steady: whether the disks are filled, and no event distorts their usage or the latency.
     """
 
     def __init__(self) -> None:
@@ -87,11 +84,16 @@ class Monitor:
                 self.add_overrun(f"{subject}: {values} {tolerance.unit}")  # it harms no other check
 
     def timed(self, name: str, action: Callable, *arguments: object) -> None:
-        start_s = self.now_s()
+        """Record a request's latency, and judge it if the request ran between two events.
+
+        During an event it mostly shows how much of the shared CPU that event takes, so that some
+        orders of the events would look like growth.
+        """
+        start_s, was_steady = self.now_s(), self.is_steady
         action(*arguments)
         latency_ms = 1000 * (self.now_s() - start_s)
         self.record("requests", name, latency_ms)
-        if self.phases[-1][1] in DATA_MOVING_EVENTS:
+        if was_steady and self.is_steady:
             self.record("latency", name, latency_ms / self._slowdown())
 
     def measure_speed(self) -> None:

@@ -58,8 +58,8 @@ def test_no_false_alarm(kind, value_at):
     assert first_alarm_s(kind, value_at) is None
 
 
-def time_requests(events, loops_ms=()):
-    """Time a request every five seconds, for ten minutes of each event with its latency in ms."""
+def time_requests(during_ms, between_ms, loops_ms=()):
+    """Time a request every five seconds, during events of nine minutes and a minute after each."""
     from tests.soak.monitor import Monitor  # needs psutil, which only the long tests install
 
     monitor, now_s = Monitor(), 0.0
@@ -69,37 +69,38 @@ def time_requests(events, loops_ms=()):
         nonlocal now_s
         now_s += latency_ms / 1000
 
-    for (event, latency_ms), loop_ms in zip_longest(events, loops_ms, fillvalue=2):
-        with monitor.phase(event):
-            for _ in range(120):
-                monitor.record("machine", "fixed loop", loop_ms)
-                monitor.timed("PUT", request, latency_ms)
-                now_s += 5
+    def send(count, latency_ms, loop_ms):
+        for _ in range(count):
+            monitor.record("machine", "fixed loop", loop_ms)
+            monitor.timed("PUT", request, latency_ms)
+            request(5000)
+
+    for during, between, loop_ms in zip_longest(during_ms, between_ms, loops_ms, fillvalue=2):
+        with monitor.phase("an event"):
+            send(108, during, loop_ms)
+        send(12, between, loop_ms)
     monitor.check_overruns()
     return monitor.series
 
 
 @pytest.mark.long
-def test_latency_is_compared_only_under_similar_load():
-    events = "add_node", "kill_node", "replace_disk", "fill_disk", "add_disk"
-    series = time_requests(zip(events, (70, 25, 50, 56, 62), strict=True))
-    assert {round(value) for _, value in series["latency"]["PUT"]} == {70, 50, 56, 62}
-    assert {round(value) for _, value in series["requests"]["PUT"]} == {70, 25, 50, 56, 62}
+def test_latency_is_compared_only_between_events():
+    series = time_requests((30, 30, 60, 90, 120), (10, 11, 10, 11, 10))
+    assert {round(value) for _, value in series["latency"]["PUT"]} == {10, 11}
+    assert {round(value) for _, value in series["requests"]["PUT"]} == {10, 11, 30, 60, 90, 120}
 
 
 @pytest.mark.long
 def test_growing_latency_fails_the_run():
-    events = "add_node", "kill_node", "replace_disk", "fill_disk", "add_disk", "fill_disk"
     with pytest.raises(Violation, match="latency of PUT kept growing"):
-        time_requests(zip(events, (30, 25, 60, 90, 120, 150), strict=True))
+        time_requests([200] * 5, (30, 60, 90, 120, 150))
 
 
 @pytest.mark.long
 def test_latency_is_judged_relative_to_the_speed_of_the_machine():
-    events = ["add_disk"] * 5
-    time_requests(zip(events, (30, 30, 45, 60, 75), strict=True), (2, 2, 3, 4, 5))
+    time_requests([200] * 5, (30, 30, 45, 60, 75), (2, 2, 3, 4, 5))
     with pytest.raises(Violation, match="latency of PUT kept growing"):
-        time_requests(zip(events, (30, 30, 30, 30, 30), strict=True), (5, 5, 3.4, 2.5, 2))
+        time_requests([200] * 5, [30] * 5, (5, 5, 3.4, 2.5, 2))
 
 
 @pytest.mark.long
