@@ -8,13 +8,14 @@ import trio
 from storage.fleet.removal import plan_removal
 from storage.model.due import DueKind, owed_row_key
 from storage.model.errors import UnavailableError
-from storage.model.mutation import OweRow
+from storage.model.mutation import Authority, OweRow, PutObject
 from storage.model.object import object_prefix
+from storage.proxy.engine import Attributes, BytesBody
 from storage.replica import reads
 from storage.replicator import duty, note_return
 from storage.simulation import machine
 from storage.simulation.cluster import Shape
-from tests.storage.fleet.test_healer import NAMES, play
+from tests.storage.fleet.test_healer import play
 from tests.storage.memory_store import memory_store
 
 
@@ -62,19 +63,25 @@ async def test_a_minority_of_voters_is_not_enough(env, autojump_clock):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("replicas", [1, 3])
-def test_a_drain_waits_for_the_note_of_an_earlier_write(monkeypatch, replicas):
+@pytest.mark.parametrize(("replicas", "is_late"), [(1, False), (3, False), (3, True)])
+def test_a_drain_waits_for_the_note_of_an_earlier_write(monkeypatch, replicas, is_late):
     monkeypatch.setattr(machine, "DUTIES", ("replicator", "updater"))
+    late_write = []
 
-    async def return_late(*arguments):
-        await trio.sleep(10)  # the device has no records left by now
-        await note_return.return_notes(*arguments)
+    async def return_late(context, replica, until_s):
+        if not is_late or late_write:  # a slow second copy is a known limit
+            await trio.sleep(10)  # the device has no records left by now
+        await note_return.return_notes(context, replica, until_s)
+        while late_write:
+            await replica.take([late_write.pop()], 5)
+            await trio.sleep(3)  # until the device has reported the record
 
     monkeypatch.setattr(duty, "return_notes", return_late)
 
     async def drain(running):
         node = running.node
-        container, name = await node.store.container("a", "c0"), NAMES[0]
+        container, name = await node.store.container("a", "c0"), "small"
+        await node.store.put_object(container, name, Attributes("x/y", {}, {}), BytesBody(b"small"))
         record, name_hash = (
             await node.store.object(container, name),
             node.store.hasher("a", "c0", name),
@@ -83,7 +90,11 @@ def test_a_drain_waits_for_the_note_of_an_earlier_write(monkeypatch, replicas):
         key = key[:-1] + bytes([key[-1] ^ 1])  # not the note of the record's last change
         note = OweRow(key, "a", "c0", container.id, name, record.created)
         leaving = node.placement.object(0, name_hash)[0]
-        await node.replicas[leaving].commit([note], 5)
+        if is_late:
+            write = PutObject(0, name_hash, record, b"small", authority=Authority.PEER)
+            late_write.extend((note, write))
+        else:
+            await node.replicas[leaving].commit([note], 5)
         change = await plan_removal(running, [leaving], print)
         await change.begin()
         with trio.fail_after(50):
