@@ -11,7 +11,7 @@ from contextlib import suppress
 from atoll.errors import OperatorError
 from storage.device.ledger import ACCEPTED_LOSS
 from storage.model.mutation import ACCEPTED, Prove
-from storage.model.timestamp import DRIFT_MS_MAX, ZERO, at_milliseconds
+from storage.model.timestamp import ZERO, at_milliseconds
 from storage.proxy.store import Store
 from storage.replica import reads
 from storage.replica.interface import ReadNotOfferedError, Replica
@@ -24,7 +24,7 @@ async def record_loss(store: Store, replica: Replica) -> None:
     Raises:
         OperatorError: the device does not store the note.
     """
-    until = at_milliseconds(int(1000 * store.time.estimate_s()) + 2 * DRIFT_MS_MAX)
+    until = at_milliseconds(int(1000 * store.time.estimate_s()) + 2 * store.clock.drift_ms_max)
     if not await _store(replica, until):
         raise OperatorError(f"device {replica.number} takes no writes now; repeat the command")
 

@@ -17,7 +17,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 
-from atoll.cluster_time import ClusterTime
 from storage.device.comparison import Copy
 from storage.model.object import (
     TIER,
@@ -28,8 +27,9 @@ from storage.model.object import (
     object_prefix,
     outranks,
 )
-from storage.model.timestamp import DRIFT_MS_MAX, milliseconds
+from storage.model.timestamp import milliseconds
 from storage.proxy.agreement.quorum import majority
+from storage.proxy.store import Store
 from storage.replica import reads
 from storage.replica.interface import ReadNotOfferedError, Replica, ReplicaFailedError
 from storage.rpc.bundles import read_bundle
@@ -39,13 +39,15 @@ class ObsoleteRecords:
     """Judges the records of a device that has no vote on them.
 
     Args:
-        time: by its own slow clock, a node would take an obsolete record for a recent one.
+        store: gives the cluster's time. By its own slow clock, a node would take an obsolete
+            record for a recent one.
         reclaim_age_s: the age at which tombstones may be reclaimed.
     """
 
-    def __init__(self, time: ClusterTime, reclaim_age_s: float) -> None:
-        self._time = time
-        self._age_ms = 1000 * reclaim_age_s - 2 * DRIFT_MS_MAX
+    def __init__(self, store: Store, reclaim_age_s: float) -> None:
+        self._time = store.time
+        # Even with a drift as large as the reclaim age, a running write must not count as old.
+        self._age_ms = max(1000 * reclaim_age_s - 2 * store.clock.drift_ms_max, 500 * reclaim_age_s)
 
     async def find(
         self, policy: int, copies: Sequence[Copy], voters: Sequence[Replica], needed: int

@@ -29,7 +29,7 @@ from storage.duties.failures import isolate
 from storage.duties.worker_pool import work_off
 from storage.model.collections import Collections
 from storage.model.sums import ring_key
-from storage.model.timestamp import DRIFT_MS_MAX, at_milliseconds, milliseconds
+from storage.model.timestamp import at_milliseconds, milliseconds
 from storage.placement.epochs import Epochs
 from storage.placement.voters import Placement
 from storage.proxy.agreement.quorum import majority
@@ -281,7 +281,7 @@ class Replicator:
 
     def _is_ahead(self, changed: bytes) -> bool:
         """Tell whether a record's timestamp is so far ahead that no majority will accept it."""
-        return milliseconds(changed) > self._now_ms() + DRIFT_MS_MAX
+        return milliseconds(changed) > self._now_ms() + self._store.clock.drift_ms_max
 
     def _is_settled(self, changed: bytes, report: ReplicationReport) -> bool:
         at_ms = milliseconds(changed)

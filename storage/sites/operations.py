@@ -15,7 +15,6 @@ from storage.importer.source import SourceError
 from storage.model.container import ContainerRecord
 from storage.model.features import SITES
 from storage.model.sites import Subject, is_selected
-from storage.model.timestamp import DRIFT_MS_MAX
 from storage.model.version_rows import VersionEntry, VersionQuery
 from storage.node.site_record import (
     Checkpoint,
@@ -132,7 +131,8 @@ class Operations:
     async def follow(self, offer: Offer) -> None:
         """Become the standby of an examined primary; return when this site is read-only."""
         site, world = self.site, self._store.world
-        examined_ms = site.now_ms() - DRIFT_MS_MAX
+        drift_ms = self._store.clock.drift_ms_max
+        examined_ms = site.now_ms() - drift_ms
         secret = world.random.randbytes(SECRET_BYTES)
         await self._store.features.activate(SITES)
         async with aclosing(PrimaryClient(world, offer.url, offer.ca_pem, offer.token)) as client:
@@ -147,7 +147,7 @@ class Operations:
                 if old.has_standby:
                     checkpoint = Checkpoint(*offer.checkpoint)  # the logs here tell what it lacks
                 elif old.role is Role.ALONE and old.complete_ms:
-                    keeps_from_ms = old.since_ms - DRIFT_MS_MAX  # its promotion was a drill
+                    keeps_from_ms = old.since_ms - drift_ms  # its promotion was a drill
                 elif old.role is Role.STANDBY:
                     keeps_from_ms, complete_ms = old.keeps_from_ms, old.complete_ms
             link = offer.accounts, offer.cluster_id, offer.url, offer.ca_pem, site.seal(secret)

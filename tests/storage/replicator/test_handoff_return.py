@@ -170,7 +170,7 @@ async def test_an_obsolete_record_is_dropped_even_if_it_is_damaged(monkeypatch, 
         back = HandoffReturn(
             env.placement, replicas, replicas[0], free_duty(env.world.clock), env.store.collector
         )
-        obsolete = ObsoleteRecords(env.store.time, 100)
+        obsolete = ObsoleteRecords(env.store, 100)
         if is_newcomer:
             newcomers = [() if 0 in some else (0,) for some in env.placement.voters_of_objects(0)]
             monkeypatch.setattr(env.placement, "newcomers_of_objects", lambda _: newcomers)

@@ -5,6 +5,7 @@ from unittest.mock import AsyncMock, MagicMock
 import pytest
 
 from storage.auditor.trash_review import TrashReview
+from storage.device.comparison import Copy
 from storage.duties.duty import free_duty
 from storage.fleet import devices, recovery
 from storage.model.mutation import Authority, PutObject, WithdrawObject
@@ -45,7 +46,7 @@ async def hand_on(env):
     """Return how many copies the voters got."""
     memory, duty = env.memory, free_duty(env.memory.world.clock)
     parts = memory.placement, memory.voters.replicas, env.former, duty, memory.store.collector
-    report = await HandoffReturn(*parts).run_once(ObsoleteRecords(memory.store.time, 86400))
+    report = await HandoffReturn(*parts).run_once(ObsoleteRecords(memory.store, 86400))
     return report.records_pushed
 
 
@@ -108,6 +109,37 @@ async def test_an_older_node_may_have_accepted_a_loss(env, autojump_clock):
     assert (report.silent, report.records_failed) == (set(), 0)
     env.voters[0].is_filled = True
     assert await hand_on(env) == 3
+
+
+async def test_a_loss_protects_a_write_from_a_clock_within_the_configured_drift(
+    env, autojump_clock
+):
+    env.memory.store.clock.drift_ms_max = 600_000
+    later(env, 500)
+    await leave_last_copy(env)
+    later(env, -500)
+    await record_loss(env.memory.store, env.voters[1])
+    assert await hand_on(env) == 3
+
+
+async def test_a_deleted_object_does_not_return_within_the_configured_drift(env, autojump_clock):
+    store, record, name_hash = env.memory.store, await put(env, b"small"), env.prefix("o")[2:]
+    copy = Copy(name_hash, record, b"small")
+    for voter in env.voters:  # by a clock that is ahead, the tombstone was old enough
+        await voter.take([WithdrawObject(0, name_hash, record.write_id, record.changed)], 5)
+    later(env, 86400 - 500)
+    assert await ObsoleteRecords(store, 86400).may_copy(0, copy, env.voters)
+    store.clock.drift_ms_max = 600_000
+    assert not await ObsoleteRecords(store, 86400).may_copy(0, copy, env.voters)
+
+
+async def test_a_running_write_is_not_obsolete_under_any_drift(env, autojump_clock):
+    store, record, name_hash = env.memory.store, await put(env, b"small"), env.prefix("o")[2:]
+    for voter in env.voters:  # it has not reached them yet
+        await voter.take([WithdrawObject(0, name_hash, record.write_id, record.changed)], 5)
+    store.clock.drift_ms_max = 3_600_000
+    copy = Copy(name_hash, record, b"small")
+    assert await ObsoleteRecords(store, 60).may_copy(0, copy, env.voters)
 
 
 async def test_a_loss_does_not_protect_later_writes(env, autojump_clock):

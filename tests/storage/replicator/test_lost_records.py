@@ -35,7 +35,7 @@ async def drain(env):
     handoffs = handoff_return.HandoffReturn(*parts)
     with patch.object(handoff_return, "log") as log:
         for _ in range(2):
-            await handoffs.run_once(ObsoleteRecords(env.store.time, AGE_S / 2))
+            await handoffs.run_once(ObsoleteRecords(env.store, AGE_S / 2))
     return log
 
 

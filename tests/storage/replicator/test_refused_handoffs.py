@@ -52,7 +52,7 @@ async def fail_write(env, kind, promised_by=VOTERS):
 
 async def return_handoffs(env):
     replicas = env.voters.replicas
-    duty, obsolete = free_duty(env.world.clock), ObsoleteRecords(env.store.time, 86400)
+    duty, obsolete = free_duty(env.world.clock), ObsoleteRecords(env.store, 86400)
     await HandoffReturn(env.placement, replicas, replicas[0], duty, env.store.collector).run_once(
         obsolete
     )

@@ -109,6 +109,20 @@ async def test_a_write_from_the_future_is_taken_back_with_its_row() -> None:
         assert await listed(env, container) == [("o", record.etag)]
 
 
+async def test_a_write_within_the_configured_drift_is_left_to_its_writer() -> None:
+    async with memory_store(devices=3, replicas=3) as env:
+        env.clock.drift_ms_max = 1000 * HOUR_S
+        record = await put(env, await make_container(env), b"one", Versioning.OFF)
+        set_clock(env, HOUR_S / 2)
+        later = env.clock.now()
+        running = record._replace(write_id=later, created=later, changed=later, etag="x")
+        write = PutObject(0, env.hasher("AUTH_a", "c", "o"), running, b"two")
+        await env.devices[0].replica.commit([write], 5.0)
+        set_clock(env, 0)
+        _, report = await replicate(env, 1)
+        assert report.young
+
+
 async def test_one_of_two_devices_is_filled_by_the_other(
     autojump_clock: trio.testing.MockClock,
 ) -> None:

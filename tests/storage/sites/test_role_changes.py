@@ -282,6 +282,23 @@ async def test_a_slow_keeper_sets_the_last_writes_aside(
     assert await recovered(former) == {"both": b"only here"}
 
 
+async def test_the_writes_of_a_drill_are_set_aside_within_the_configured_drift(
+    sites, monkeypatch, autojump_clock
+):
+    a, b = sites
+    b.store.clock.drift_ms_max = 60_000
+    await b.follow(a)
+    now_ms = Site.now_ms
+    with monkeypatch.context() as patch:  # the promoting node's clock is ahead of the writer's
+        patch.setattr(Site, "now_ms", lambda site: now_ms(site) + 50_000 * (site is b.site))
+        await b.operations.promote()
+    await b.put("both", b"only here")
+    await trio.sleep(60)
+    await a.put("both", b"later")
+    await b.follow(a)
+    assert await recovered(b) == {"both": b"only here"}
+
+
 @pytest.mark.parametrize("is_repeated", [False, True])
 async def test_a_write_from_a_fast_clock_is_set_aside_without_a_checkpoint(
     sites, monkeypatch, is_repeated, autojump_clock

@@ -158,7 +158,7 @@ async def test_a_former_voter_does_not_bring_back_a_write_without_fragments(
     await Keeper(store).settle()
     assert not store.held("o", record.write_id)
 
-    replicas, obsolete = memory.voters.replicas, ObsoleteRecords(memory.store.time, 86400)
+    replicas, obsolete = memory.voters.replicas, ObsoleteRecords(memory.store, 86400)
     duty = free_duty(memory.world.clock)
     handoffs = HandoffReturn(
         memory.placement, replicas, replicas[former], duty, memory.store.collector
