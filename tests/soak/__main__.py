@@ -80,6 +80,7 @@ def run(soak: Soak, names: list[str], duration_s: float) -> None:
     with soak.tasks.paused("monitor"):
         soak.observe()
     with monitor.phase("time limits"):
+        monitor.report_latencies()
         monitor.check_overruns()
 
 

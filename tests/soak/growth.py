@@ -31,19 +31,27 @@ TOLERANCES = {
 }
 
 
-def find_growth(samples: Sequence[tuple[float, float]], tolerance: Tolerance) -> list[float]:
-    """Return the levels of a series of times and values if it keeps growing, or else nothing.
+def levels_of(samples: Sequence[tuple[float, float]], tolerance: Tolerance) -> list[float]:
+    """Return the levels of a series of times and values, or nothing if it is too short to judge.
 
     The level of each fifth is its 10th percentile, which ignores bursts and other load on the
-    machine. The first fifth is the warm-up. Each later one must contribute, so that a step, or a
-    cache that fills up, is no growth.
+    machine. The first fifth is the warm-up, and is left out.
     """
     size = len(samples) // WINDOWS
-    if size < SAMPLES_MIN:
+    if size < SAMPLES_MIN or samples[-1][0] - samples[0][0] < tolerance.span_s_min:
         return []
     values = [value for _, value in samples[-size * WINDOWS :]]
-    levels = [sorted(values[n * size : (n + 1) * size])[size // 10] for n in range(1, WINDOWS)]
+    return [sorted(values[n * size : (n + 1) * size])[size // 10] for n in range(1, WINDOWS)]
+
+
+def find_growth(samples: Sequence[tuple[float, float]], tolerance: Tolerance) -> list[float]:
+    """Return the levels of a series if it keeps growing, or else nothing.
+
+    Each level must contribute, so that a step, or a cache that fills up, is no growth.
+    """
+    if not (levels := levels_of(samples, tolerance)):
+        return []
     total, span_s = levels[-1] - levels[0], samples[-1][0] - samples[0][0]
     limit = max(tolerance.amount * max(1, FULL_SPAN_S / span_s), tolerance.ratio * levels[0])
     is_steady = all(later - earlier > total / 8 for earlier, later in pairwise(levels))
-    return levels if total > limit and is_steady and span_s >= tolerance.span_s_min else []
+    return levels if total > limit and is_steady else []

@@ -12,7 +12,7 @@ from atoll.supervisor.lock import holder
 from tests.cloud.running_cloud import ATOLL, RunningCloud
 from tests.model_checker.model import Violation
 from tests.model_checker.run import report
-from tests.soak.growth import TOLERANCES, WINDOWS, find_growth
+from tests.soak.growth import FULL_SPAN_S, TOLERANCES, WINDOWS, find_growth, levels_of
 from tests.soak.logs import check_line
 from tests.soak.sites import Primary
 
@@ -63,6 +63,15 @@ class Monitor:
     def add_overrun(self, message: str) -> None:
         self.overruns.append(message)
         report(message)
+
+    def report_latencies(self) -> None:
+        """A run of an hour must not pass because it had too few samples to judge."""
+        for name in self.series["requests"]:
+            samples = self.series["latency"].get(name, [])
+            levels = ", ".join(f"{one:.1f}" for one in levels_of(samples, TOLERANCES["latency"]))
+            report(f"latency of {name}: {len(samples)} samples, levels in ms: {levels or 'none'}")
+            if not levels and self.now_s() >= 2 * FULL_SPAN_S:
+                self.add_overrun(f"latency of {name} has too few samples to be judged")
 
     def check_overruns(self) -> None:
         if self.overruns:

@@ -58,8 +58,8 @@ def test_no_false_alarm(kind, value_at):
     assert first_alarm_s(kind, value_at) is None
 
 
-def time_requests(during_ms, between_ms, loops_ms=()):
-    """Time a request every five seconds, during events of nine minutes and a minute after each."""
+def time_requests(during_ms, between_ms, loops_ms=(), samples=12):
+    """Time a request every five seconds: in events of nine minutes, and `samples` after each."""
     from tests.soak.monitor import Monitor  # needs psutil, which only the long tests install
 
     monitor, now_s = Monitor(), 0.0
@@ -78,7 +78,8 @@ def time_requests(during_ms, between_ms, loops_ms=()):
     for during, between, loop_ms in zip_longest(during_ms, between_ms, loops_ms, fillvalue=2):
         with monitor.phase("an event"):
             send(108, during, loop_ms)
-        send(12, between, loop_ms)
+        send(samples, between, loop_ms)
+    monitor.report_latencies()
     monitor.check_overruns()
     return monitor.series
 
@@ -94,6 +95,13 @@ def test_latency_is_compared_only_between_events():
 def test_growing_latency_fails_the_run():
     with pytest.raises(Violation, match="latency of PUT kept growing"):
         time_requests([200] * 5, (30, 60, 90, 120, 150))
+
+
+@pytest.mark.long
+def test_an_hour_without_a_verdict_on_latency_fails_the_run():
+    time_requests([200] * 6, [30] * 6, samples=2)
+    with pytest.raises(Violation, match="latency of PUT has too few samples"):
+        time_requests([200] * 7, [30] * 7, samples=2)
 
 
 @pytest.mark.long
