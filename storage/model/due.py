@@ -66,7 +66,7 @@ def owed_row_key(prefix: bytes, changed: bytes) -> bytes:
 
 def last_owed_row_s(clock: HybridClock, now_ms: int) -> int:
     """Return when the notes of all writes so far are due, also those from a clock that is ahead."""
-    return (max(now_ms, clock.latest_ms) + clock.drift_ms_max) // 1000 + ROW_PATIENCE_S
+    return (max(now_ms, clock.latest_ms) + clock.margin_ms) // 1000 + ROW_PATIENCE_S
 
 
 def read_due(snapshot: Snapshot, now_s: int, limit: int, start: bytes = b"") -> Iterator[Due]:

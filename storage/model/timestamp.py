@@ -85,6 +85,14 @@ class HybridClock:
         """The physical part of the last timestamp that was drawn or observed."""
         return self._last >> _COUNTER_BITS
 
+    @property
+    def margin_ms(self) -> int:
+        """What a check of dates allows for the drift of one clock.
+
+        It is never below the default drift, which also covers rounding and the delays of messages.
+        """
+        return max(self.drift_ms_max, DRIFT_MS_MAX)
+
     def fall_back(self, wall_ms: int) -> None:
         """Set the clock back, because no other node's clock has followed it beyond that time.
 

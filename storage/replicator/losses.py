@@ -24,7 +24,7 @@ async def record_loss(store: Store, replica: Replica) -> None:
     Raises:
         OperatorError: the device does not store the note.
     """
-    until = at_milliseconds(int(1000 * store.time.estimate_s()) + 2 * store.clock.drift_ms_max)
+    until = at_milliseconds(int(1000 * store.time.estimate_s()) + 2 * store.clock.margin_ms)
     if not await _store(replica, until):
         raise OperatorError(f"device {replica.number} takes no writes now; repeat the command")
 

@@ -131,8 +131,8 @@ class Operations:
     async def follow(self, offer: Offer) -> None:
         """Become the standby of an examined primary; return when this site is read-only."""
         site, world = self.site, self._store.world
-        drift_ms = self._store.clock.drift_ms_max
-        examined_ms = site.now_ms() - drift_ms
+        margin_ms = self._store.clock.margin_ms
+        examined_ms = site.now_ms() - margin_ms
         secret = world.random.randbytes(SECRET_BYTES)
         await self._store.features.activate(SITES)
         async with aclosing(PrimaryClient(world, offer.url, offer.ca_pem, offer.token)) as client:
@@ -147,7 +147,7 @@ class Operations:
                 if old.has_standby:
                     checkpoint = Checkpoint(*offer.checkpoint)  # the logs here tell what it lacks
                 elif old.role is Role.ALONE and old.complete_ms:
-                    keeps_from_ms = old.since_ms - drift_ms  # its promotion was a drill
+                    keeps_from_ms = old.since_ms - margin_ms  # its promotion was a drill
                 elif old.role is Role.STANDBY:
                     keeps_from_ms, complete_ms = old.keeps_from_ms, old.complete_ms
             link = offer.accounts, offer.cluster_id, offer.url, offer.ca_pem, site.seal(secret)

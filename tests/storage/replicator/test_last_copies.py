@@ -115,21 +115,25 @@ async def test_a_loss_protects_a_write_from_a_clock_within_the_configured_drift(
     env, autojump_clock
 ):
     env.memory.store.clock.drift_ms_max = 600_000
-    later(env, 500)
+    later(env, 1100)
     await leave_last_copy(env)
-    later(env, -500)
+    later(env, -1100)
     await record_loss(env.memory.store, env.voters[1])
     assert await hand_on(env) == 3
 
 
-async def test_a_deleted_object_does_not_return_within_the_configured_drift(env, autojump_clock):
+@pytest.mark.parametrize(("drift_ms", "margin_s"), [(10, 20), (10_000, 20), (600_000, 1200)])
+async def test_a_deleted_object_does_not_return_within_the_configured_drift(
+    env, drift_ms, margin_s, autojump_clock
+):
     store, record, name_hash = env.memory.store, await put(env, b"small"), env.prefix("o")[2:]
     copy = Copy(name_hash, record, b"small")
     for voter in env.voters:  # by a clock that is ahead, the tombstone was old enough
         await voter.take([WithdrawObject(0, name_hash, record.write_id, record.changed)], 5)
-    later(env, 86400 - 500)
+    store.clock.drift_ms_max = drift_ms
+    later(env, 86400 - margin_s - 1)
     assert await ObsoleteRecords(store, 86400).may_copy(0, copy, env.voters)
-    store.clock.drift_ms_max = 600_000
+    later(env, 2)
     assert not await ObsoleteRecords(store, 86400).may_copy(0, copy, env.voters)
 
 
@@ -139,7 +143,8 @@ async def test_a_running_write_is_not_obsolete_under_any_drift(env, autojump_clo
         await voter.take([WithdrawObject(0, name_hash, record.write_id, record.changed)], 5)
     store.clock.drift_ms_max = 3_600_000
     copy = Copy(name_hash, record, b"small")
-    assert await ObsoleteRecords(store, 60).may_copy(0, copy, env.voters)
+    later(env, 35)
+    assert await ObsoleteRecords(store, 60).find(0, [copy], env.voters, 3) == []
 
 
 async def test_a_loss_does_not_protect_later_writes(env, autojump_clock):

@@ -9,7 +9,7 @@ from storage.duties.duty import free_duty
 from storage.model.container import ContainerRecord
 from storage.model.listing import Query
 from storage.model.mutation import Mutation, Promise, PutObject, PutRow
-from storage.model.object import ObjectRecord
+from storage.model.object import ObjectRecord, object_prefix
 from storage.model.row import Row
 from storage.model.version_rows import VersionQuery, object_row, version_row_name, versions_id
 from storage.proxy.engine import Attributes, Versioning
@@ -120,7 +120,10 @@ async def test_a_write_within_the_configured_drift_is_left_to_its_writer() -> No
         await env.devices[0].replica.commit([write], 5.0)
         set_clock(env, 0)
         _, report = await replicate(env, 1)
-        assert report.young
+        assert (report.young, report.records_pulled) == (1, 0)
+        prefix = object_prefix(0, write.name_hash)
+        held = [await env.devices[n].replica.read(reads.RECORDS, prefix) for n in range(3)]
+        assert [[one.etag for one in some] for some in held] == [["x"], *[[record.etag]] * 2]
 
 
 async def test_one_of_two_devices_is_filled_by_the_other(
