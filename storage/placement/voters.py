@@ -329,7 +329,9 @@ def _table(ring: Ring, count: int | None) -> list[tuple[int, ...]]:
     """
     tables = _tables.setdefault(ring, {})
     if count not in tables:
-        tables[count] = [_voters_in(ring, count, one) for one in range(ring.partitions)]
+        shared: dict[tuple[int, ...], tuple[int, ...]] = {}  # `_repeated` keeps past rings' tables
+        found = [_voters_in(ring, count, one) for one in range(ring.partitions)]
+        tables[count] = [shared.setdefault(voters, voters) for voters in found]
     return tables[count]
 
 

@@ -6,7 +6,8 @@ import pytest
 
 from ring import Device, Ring
 from ring.builder import Builder
-from storage.placement.voters import choose_apart
+from storage.placement.voters import Placement, choose_apart
+from tests.storage.memory_store import build_ring
 
 
 def ring_of(nodes: int, devices_each: int, replicas: int) -> Ring:
@@ -35,3 +36,10 @@ def test_devices_of_one_place_keep_their_order() -> None:
     devices: list[Device] = list(ring_of(1, 6, 6).primaries(0))
     assert choose_apart(devices, 3) == devices[:3]
     assert choose_apart(devices, None) == devices
+
+
+def test_partitions_with_the_same_voters_share_them():
+    """The tables of past rings stay in a cache, where separate tuples took 32 MiB more."""
+    ring = build_ring(6, 3, power=10)
+    voters = Placement(ring, ring, {0: ring}).voters_of_objects(0)
+    assert len({id(some) for some in voters}) == len(set(voters))
