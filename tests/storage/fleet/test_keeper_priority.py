@@ -83,6 +83,7 @@ async def test_a_replaced_disk_is_filled_at_the_normal_priority(monkeypatch, aut
     duty, priority = free_duty(real_world().clock), keeper_priority.KeeperPriority(10)
     duty.raise_priority = priority.raised
     node = MagicMock(devices={})
+    node.store.clock.margin_ms = 10_000
     node.follower.changed = trio.Event()
     replication = ReplicationDuty(real_world(), node, StorageSettings(), print, duty)
     for number, is_filled in enumerate((False, True)):

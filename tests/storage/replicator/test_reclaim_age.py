@@ -146,7 +146,7 @@ async def hand_on(env, meanwhile=None):
 
     replicas, duty = env.voters.replicas, free_duty(env.world.clock)
     handoffs = HandoffReturn(env.placement, replicas, replicas[FOURTH], duty, env.store.collector)
-    return await handoffs.run_once(Overtaken(env.store.time, RECLAIM_AGE_S))
+    return await handoffs.run_once(Overtaken(env.store, RECLAIM_AGE_S))
 
 
 async def test_a_cancelled_newcomer_hands_on_nothing_that_was_deleted(autojump_clock):
