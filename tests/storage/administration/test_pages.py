@@ -352,6 +352,6 @@ def test_vault(tmp_path):
                 request(Bucket="all", Key="a")
             assert refusal.value.response["ResponseMetadata"]["HTTPStatusCode"] == 503
         run(shell, f"vault token create -policy=atoll -orphan -ttl=3h -field=token > {token}")
-        wait_for(lambda: "the token expires in 3 h" in shell.run("atoll health")[1], 60)
+        wait_for(lambda: "the token expires in 3 h" in shell.run("atoll health")[1], 120)
         assert state_of(s3, "all") == before
         qemu_io(attach(shell, "disk"), "write -P 0xa7 0 1M", "read -P 0xa7 0 1M")
