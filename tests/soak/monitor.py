@@ -65,12 +65,14 @@ class Monitor:
         report(message)
 
     def report_latencies(self) -> None:
-        """A run of an hour must not pass because it had too few samples to judge."""
+        """Print and judge each latency. After an hour, too few samples also fail the run."""
         for name in self.series["requests"]:
             samples = self.series["latency"].get(name, [])
             levels = ", ".join(f"{one:.1f}" for one in levels_of(samples, TOLERANCES["latency"]))
             report(f"latency of {name}: {len(samples)} samples, levels in ms: {levels or 'none'}")
-            if not levels and self.now_s() >= 2 * FULL_SPAN_S:
+            if levels:
+                self._judge("latency", name)
+            elif self.now_s() >= 2 * FULL_SPAN_S:
                 self.add_overrun(f"latency of {name} has too few samples to be judged")
 
     def check_overruns(self) -> None:
@@ -78,13 +80,14 @@ class Monitor:
             raise Violation("; ".join(self.overruns))
 
     def record(self, kind: str, name: str, value: float) -> None:
-        samples, tolerance = self.series[kind][name], TOLERANCES.get(kind)
+        samples = self.series[kind][name]
         samples.append((self.now_s(), value))
-        if (
-            tolerance
-            and len(samples) % WINDOWS == 0
-            and (levels := find_growth(samples, tolerance))
-        ):
+        if kind in TOLERANCES and len(samples) % WINDOWS == 0:
+            self._judge(kind, name)
+
+    def _judge(self, kind: str, name: str) -> None:
+        tolerance = TOLERANCES[kind]
+        if levels := find_growth(self.series[kind][name], tolerance):
             values = ", ".join(f"{level:.1f}" for level in levels)
             subject = f"{kind} of {name} kept growing"
             if kind != "latency":

@@ -98,6 +98,12 @@ def test_growing_latency_fails_the_run():
 
 
 @pytest.mark.long
+def test_the_last_samples_of_a_latency_are_judged():
+    with pytest.raises(Violation, match="latency of PUT kept growing"):
+        time_requests([200] * 6, (10, 10, 10, 20, 40, 80), samples=4)
+
+
+@pytest.mark.long
 def test_an_hour_without_a_verdict_on_latency_fails_the_run():
     time_requests([200] * 6, [30] * 6, samples=2)
     with pytest.raises(Violation, match="latency of PUT has too few samples"):
