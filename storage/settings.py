@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass
 
 from atoll.config import setting
@@ -40,7 +41,8 @@ class StorageSettings:
     )
     reclaim_age_s: int = setting(
         7 * 86400,
-        "Age at which tombstones may be reclaimed.",
+        "Age at which tombstones may be reclaimed. They are kept for at least six times "
+        "`clock_drift_ms_max`.",
         low=60,
         high=365 * 86400,
     )
@@ -183,6 +185,14 @@ class StorageSettings:
     def orphan_age_s(self) -> float:
         """Return the age at which a write that nothing refers to counts as abandoned."""
         return 2 * self.request_deadline_s
+
+    def tombstone_age_s(self) -> int:
+        """Return the age at which tombstones may be reclaimed.
+
+        Two drifts before that age, a record may count as deleted (`storage.replicator.obsolete`).
+        The other four keep a recent write from counting so, even if its writer's clock is behind.
+        """
+        return max(self.reclaim_age_s, math.ceil(6 * self.clock_drift_ms_max / 1000))
 
     def keeper_bytes_per_s(self, devices: int) -> int:
         """Return the bandwidth for the background work of a node with so many devices."""

@@ -87,7 +87,7 @@ class HybridClock:
 
     @property
     def margin_ms(self) -> int:
-        """What a check of dates allows for the drift of one clock.
+        """The allowance for one clock's error when timestamps are compared.
 
         It is never below the default drift, which also covers rounding and the delays of messages.
         """

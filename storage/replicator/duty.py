@@ -63,7 +63,7 @@ class ReplicationDuty:
         self.facts: dict[str, object] = {}
         self.complete: dict[int, int] = {}
         self._steps: dict[int, int] = {}
-        self._obsolete = ObsoleteRecords(node.store, settings.reclaim_age_s)
+        self._obsolete = ObsoleteRecords(node.store, settings.tombstone_age_s())
         settle_s = settings.write_deadline_s + WITHDRAWAL_S
         self._replicators = {
             number: Replicator(

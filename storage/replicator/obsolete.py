@@ -34,9 +34,6 @@ from storage.replica import reads
 from storage.replica.interface import ReadNotOfferedError, Replica, ReplicaFailedError
 from storage.rpc.bundles import read_bundle
 
-AGE_MS_MIN = 40_000
-"""A younger record may belong to a running write, so it is never old, whatever the settings."""
-
 
 class ObsoleteRecords:
     """Judges the records of a device that has no vote on them.
@@ -49,7 +46,7 @@ class ObsoleteRecords:
 
     def __init__(self, store: Store, reclaim_age_s: float) -> None:
         self._time = store.time
-        self._age_ms = max(1000 * reclaim_age_s - 2 * store.clock.margin_ms, AGE_MS_MIN)
+        self._age_ms = 1000 * reclaim_age_s - 2 * store.clock.margin_ms
 
     async def find(
         self, policy: int, copies: Sequence[Copy], voters: Sequence[Replica], needed: int

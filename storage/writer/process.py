@@ -159,7 +159,7 @@ def _open_writer(context: RoleContext, folder: DeviceFolder, index: Index) -> Wr
     writer = Writer(
         index,
         folder.payloads,
-        reclaim_age_s=settings.reclaim_age_s,
+        reclaim_age_s=settings.tombstone_age_s(),
         reserve_bytes=reserve_bytes,
         floor_bytes=measure_space(world, folder.root, reserve_bytes).floor_bytes,
         clock=world.clock,

@@ -12,11 +12,13 @@ from storage.fleet.removal import forget_node, plan_removal
 from storage.ledger.ledger import Ledger
 from storage.model.errors import StoreError
 from storage.model.listing import Query
+from storage.model.object import object_prefix
 from storage.node.node import Intervals
 from storage.node.roster import change_roster
 from storage.node.running import Running
 from storage.placement.rings_file import Stage
 from storage.proxy.engine import Attributes, BytesBody
+from storage.replica import reads
 from storage.simulation import cluster as simulated
 from storage.simulation import machine
 from storage.simulation.cluster import RECLAIM_AGE_S, Cluster, Shape, address_of
@@ -252,3 +254,25 @@ def test_guards_hold_the_repair_back_and_an_operator_removes_the_node(monkeypatc
         await scene.check()
 
     play(Shape(4, 1, 3, 1), story)
+
+
+def test_tombstones_are_kept_longer_if_the_clocks_may_differ_more(monkeypatch):
+    settings = replace(simulated.SETTINGS[-1], clock_drift_ms_max=1000 * RECLAIM_AGE_S)
+    monkeypatch.setattr(simulated, "SETTINGS", (*simulated.SETTINGS[:-1], settings))
+
+    async def delete(store):
+        await store.delete_object(await store.container("a", "c0"), "o0", is_exact=False)
+
+    async def story(scene):
+        async def count(store):
+            prefix = object_prefix(0, store.hasher("a", "c0", "o0"))
+            replicas = scene.worker.node.replicas.values()
+            return sum([len(await one.read(reads.RECORDS, prefix)) for one in replicas])
+
+        await scene.call(delete)
+        for seconds, tombstones in ((5 * RECLAIM_AGE_S, 3), (RECLAIM_AGE_S, 0)):
+            scene.cluster.let_pass(seconds)
+            await trio.sleep(30)
+            assert await scene.call(count) == tombstones
+
+    play(Shape(3, 1, 3, 1), story)

@@ -15,6 +15,7 @@ from storage.replica.interface import ReadNotOfferedError
 from storage.replicator.handoff_return import HandoffReturn
 from storage.replicator.losses import record_loss
 from storage.replicator.obsolete import ObsoleteRecords
+from storage.settings import StorageSettings
 from storage.writer.client import DeviceUnavailableError
 from tests.storage.pauses import paused
 from tests.storage.proxy.erasure.erasure_env import coded
@@ -137,14 +138,16 @@ async def test_a_deleted_object_does_not_return_within_the_configured_drift(
     assert not await ObsoleteRecords(store, 86400).may_copy(0, copy, env.voters)
 
 
-async def test_a_running_write_is_not_obsolete_under_any_drift(env, autojump_clock):
+@pytest.mark.parametrize("drift_ms", [10, 10_000, 15_000, 3_600_000])
+async def test_a_recent_write_is_not_obsolete_at_any_drift(env, drift_ms, autojump_clock):
     store, record, name_hash = env.memory.store, await put(env, b"small"), env.prefix("o")[2:]
     for voter in env.voters:  # it has not reached them yet
         await voter.take([WithdrawObject(0, name_hash, record.write_id, record.changed)], 5)
-    store.clock.drift_ms_max = 3_600_000
+    store.clock.drift_ms_max = drift_ms
+    age_s = StorageSettings(clock_drift_ms_max=drift_ms, reclaim_age_s=60).tombstone_age_s()
     copy = Copy(name_hash, record, b"small")
-    later(env, 35)
-    assert await ObsoleteRecords(store, 60).find(0, [copy], env.voters, 3) == []
+    later(env, max(35, 3 * drift_ms / 1000))  # the writer's clock may be behind
+    assert await ObsoleteRecords(store, age_s).find(0, [copy], env.voters, 3) == []
 
 
 async def test_a_loss_does_not_protect_later_writes(env, autojump_clock):
