@@ -41,8 +41,8 @@ class StorageSettings:
     )
     reclaim_age_s: int = setting(
         7 * 86400,
-        "Age at which tombstones may be reclaimed. They are kept for at least six times "
-        "`clock_drift_ms_max`.",
+        "Age at which tombstones may be reclaimed. They are kept for at least six times the "
+        "allowed clock drift (`clock_drift_ms_max`).",
         low=60,
         high=365 * 86400,
     )
@@ -189,8 +189,8 @@ class StorageSettings:
     def tombstone_age_s(self) -> int:
         """Return the age at which tombstones may be reclaimed.
 
-        Two drifts before that age, a record may count as deleted (`storage.replicator.obsolete`).
-        The other four keep a recent write from counting so, even if its writer's clock is behind.
+        It is at least six times the allowed drift. A former voter may discard a record two drifts
+        before this age, and the other four protect a recent write whose writer's clock is behind.
         """
         return max(self.reclaim_age_s, math.ceil(6 * self.clock_drift_ms_max / 1000))
 

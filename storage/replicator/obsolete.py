@@ -41,7 +41,7 @@ class ObsoleteRecords:
     Args:
         store: gives the cluster's time. By its own slow clock, a node would take an obsolete
             record for a recent one.
-        reclaim_age_s: the age at which tombstones may be reclaimed.
+        reclaim_age_s: the result of `StorageSettings.tombstone_age_s`, which allows for the drift.
     """
 
     def __init__(self, store: Store, reclaim_age_s: float) -> None:
