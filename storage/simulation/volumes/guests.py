@@ -138,7 +138,7 @@ class Server:
                     ]
                     try:
                         self.session = await self.attach(self.hosts[0], Mode.TAKE_OVER)
-                    except (UnreachableError, InUseError):
+                    except (UnreachableError, InUseError, NoRoomError):  # a recovery needs space
                         await trio.sleep(RETRY_S)
         return self.session
 

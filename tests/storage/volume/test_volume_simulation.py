@@ -42,6 +42,11 @@ def test_promises_are_kept_with_native_flushes() -> None:
 
 
 @pytest.mark.long
+def test_a_takeover_succeeds_once_its_recovery_has_space() -> None:
+    check(590308866)
+
+
+@pytest.mark.long
 def test_promises_are_kept_by_fresh_seeds() -> None:
     first = random.SystemRandom().randrange(SEEDS_MAX)
     for seed in range(first, first + FRESH):
