@@ -26,7 +26,7 @@ class Authority(IntEnum):
     CLIENT = 0  # a new write: must be newer than everything present; passes no lock
     BYPASS = 1  # the same, but may bypass a retention of mode GOVERNANCE
     PEER = 2  # another replica has it: sorted in among the present records
-    MAJORITY = 3  # a majority has it, and has judged all locks already
+    MAJORITY = 3  # a majority has it, or enough voters to have judged all locks already
 
 
 class PutObject(NamedTuple):

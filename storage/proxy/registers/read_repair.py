@@ -89,13 +89,21 @@ class ReadRepair:
         self._containers = containers
 
     async def finish(
-        self, looked: Looked, found: Found, unfinished: ObjectRecord, ballot: Ballot | None
+        self,
+        looked: Looked,
+        found: Found,
+        unfinished: ObjectRecord,
+        ballot: Ballot | None,
+        authority: Authority,
     ) -> tuple[ObjectRecord, Votes]:
         """Bring a minority's record to a majority; return the record as the majority then has it.
 
         In a round, the record gets a newer timestamp, so that nothing older can replace it. A
         version that was never changed keeps its timestamp: replicas only have to agree on whether
         it exists.
+
+        Args:
+            authority: decides whether the replicas check their locks.
 
         Returns:
             The record, and the votes of the replicas that lacked it.
@@ -107,7 +115,7 @@ class ReadRepair:
         _UNFINISHED.reached()
         name = looked.name
         record = richest(found, unfinished)
-        ask = await self.copy(name, record, found, Authority.PEER)
+        ask = await self.copy(name, record, found, authority)
         since = ZERO
         if ballot is not None:
             since = ballot.timestamp

@@ -18,7 +18,7 @@ from atoll.world import wall_s
 from storage.model.container import ContainerRecord
 from storage.model.errors import LockedError, UnavailableError
 from storage.model.lineage import lineage_after
-from storage.model.lock import MODE
+from storage.model.lock import MODE, is_held
 from storage.model.mutation import Mutation, PutObject, PutRow
 from storage.model.object import (
     LINEAGE,
@@ -97,7 +97,8 @@ class Recorder:
         Args:
             is_locked: tells whether the lock forbids the write at a time.
         """
-        if MODE not in record.system or not is_locked(self._time.confirmed_s()):
+        has_lock = MODE in record.system or is_held(record.system)
+        if not has_lock or not is_locked(self._time.confirmed_s()):
             return
         if is_locked(wall_s(self._world.clock)):
             raise LockedError(record.name)

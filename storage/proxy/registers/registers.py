@@ -33,13 +33,16 @@ from storage.model.object import (
 )
 from storage.model.timestamp import ZERO, Timestamp
 from storage.model.versions import IN_TRASH, Sight, Standing
+from storage.placement.voters import of_hash
 from storage.proxy.agreement.ballots import Ballot, Ballots, OutvotedError
 from storage.proxy.agreement.batching import Batching
+from storage.proxy.agreement.commits import Votes
 from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.name import Name
 from storage.proxy.agreement.quorum import majority
 from storage.proxy.registers.copies import count_copies, may_withdraw
 from storage.proxy.registers.forwarding import obey
+from storage.proxy.registers.lock_conflicts import is_locked_out, overrides_locks
 from storage.proxy.registers.read_repair import (
     Found,
     Looked,
@@ -81,6 +84,7 @@ class Registers:
         self._rows = rows
         self._read_repair = read_repair
         self._voters = context.voters
+        self._placement = context.placement
         self._ballots = ballots
         self._attempts_max = context.settings.attempts_max
         self._standings = Batching(partial(self._read_batch, 0))
@@ -340,7 +344,7 @@ class Registers:
                 holders[number] = record
         if FORWARDED in versions:
             await obey(self._voters, name, versions, ballot)
-        best = {one: _ranked(holders.values())[0] for one, holders in versions.items()}
+        best = {one: _likely(holders, len(name.voters)) for one, holders in versions.items()}
         looked = Looked(name, versions, _seen(best, NULL_VERSION).standing, [], [])
         order = sorted(versions, key=lambda one: _created(versions[one]), reverse=True)
         wanted = set(versions) if version_id is None else {NULL_VERSION, version_id}
@@ -397,8 +401,12 @@ class Registers:
             holders = {n: one for n, one in found.items() if one and _is_same(one, best)}
             if len(holders) >= needed:
                 return await self._spread(name, found, holders)
+            if is_locked_out(found, best, len(name.voters)):
+                await self._read_repair.take_back(looked, holders, ballot)
+                found = {**found, **dict.fromkeys(holders)}
+                continue
             if richest(found, best).location.where != Where.DAMAGED:
-                record, votes = await self._read_repair.finish(looked, found, best, ballot)
+                record, votes = await self._finish(looked, found, best, ballot)
                 held_by = [n for n, one in holders.items() if _is_same(one, record)]
                 if len({*held_by, *votes.accepted_by()}) >= needed:
                     looked.finished.append(record)
@@ -427,6 +435,18 @@ class Registers:
         if sum(one is None for one in found.values()) < needed:
             raise UnavailableError("no record is at a majority")
         return None
+
+    async def _finish(
+        self, looked: Looked, found: Found, record: ObjectRecord, ballot: Ballot | None
+    ) -> tuple[ObjectRecord, Votes]:
+        """Call `ReadRepair.finish`, with the authority to override outdated locks."""
+        name, authority = looked.name, Authority.PEER
+        arrivals = of_hash(self._placement.arrivals_of_objects(name.policy), name.hash)
+        if overrides_locks(found, record, len(name.voters), arrivals):
+            if ballot is None:  # a new lock could arrive meanwhile
+                raise OutvotedError("outdated locks can only be overridden in a round")
+            authority = Authority.MAJORITY
+        return await self._read_repair.finish(looked, found, record, ballot, authority)
 
     async def _spread(
         self, name: Name, found: Found, holders: Mapping[int, ObjectRecord]
@@ -515,6 +535,11 @@ def _ranked(records: Iterable[ObjectRecord | None]) -> list[ObjectRecord]:
         place = sum(outranks(other, record) for other in ranked)
         ranked.insert(place, record)
     return ranked
+
+
+def _likely(found: Found, voters: int) -> ObjectRecord:
+    """Return the record of a version that will be finished. Rows are written for that one."""
+    return next(one for one in _ranked(found.values()) if not is_locked_out(found, one, voters))
 
 
 def _are_alike(records: Sequence[ObjectRecord | None]) -> bool:
