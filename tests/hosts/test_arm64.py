@@ -33,6 +33,8 @@ def test_the_native_tests_pass(tmp_path):
         f'exec qemu-aarch64 -L {system} -0 "$0" {system}/usr/bin/python3.11 "$@"\n'
     )
     python.chmod(0o755)
+    # qemu-user does not pass the advice against large pages on to the kernel.
+    selected = "not test_maps_are_what_was_written and not test_the_buffers_get_no_large_pages"
     # The profile "ci" has no limits on wall time, which emulation can exceed.
     script = f"""
         cd {ROOT} && . tools/uv.sh && cd {tmp_path}
@@ -44,7 +46,7 @@ def test_the_native_tests_pass(tmp_path):
         ./python -c 'import platform; assert platform.machine() == "aarch64"'
         ./python -m pytest -q --confcutdir tests/native -p tests.tiers -p tests.sampling \
             --hypothesis-profile ci \
-            -m 'not long' -k 'not test_maps_are_what_was_written' tests/native
+            -m 'not long' -k '{selected}' tests/native
     """
     shell(script, tmp_path)
 
