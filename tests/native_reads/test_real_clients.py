@@ -1,16 +1,21 @@
 """With their default settings and an IAM user's key, real clients read natively.
 
 The index is locked in memory. Reads from a cold one are left to Python's threads by design, and
-some virtual machines evict their page cache all the time.
+some virtual machines evict their page cache all the time. The clients start once the compaction
+that follows an upload has replaced the index.
 """
 
 import mmap
 import shutil
+import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from functools import partial
 
 import pytest
 
+from storage.device.index_environment import spare_folder
+from storage.writer.index_space import INTERVAL_S
 from tests.clients.clients import ROOT
 from tests.clients.s3.bench import Bench, contents
 from tests.cloud.running_cloud import wait_for
@@ -59,12 +64,21 @@ def store(request, tmp_path_factory):
         with ThreadPoolExecutor(4) as pool:
             put = partial(store.s3.put_object, Bucket="files")
             list(pool.map(lambda name: put(Key=name, Body=FILES[name]), FILES))
-        [index] = store.cloud.folder.root.glob("devices/*/**/data.mdb")
-        with (
-            index.open("rb") as file,
-            mmap.mmap(file.fileno(), 0, mmap.MAP_SHARED | MAP_LOCKED, mmap.PROT_READ),
-        ):
-            yield store
+        yield store
+
+
+@contextmanager
+def warm_index(store):
+    time.sleep(2 * INTERVAL_S + 1)  # a compaction starts after one whole interval without writes
+    [folder] = store.cloud.folder.root.glob("devices/*/index")
+    wait_for(lambda: not spare_folder(folder).exists())
+    with (
+        (folder / "data.mdb").open("rb") as file,
+        mmap.mmap(file.fileno(), 0, mmap.MAP_SHARED | MAP_LOCKED, mmap.PROT_READ),
+    ):
+        with store.connect() as connection:
+            connection.warm_up(signed(store.key, connection.address, "HEAD", "/files/large"))
+        yield
 
 
 def by_boto3(bench):
@@ -91,15 +105,22 @@ def by_mc(bench):
     bench.run(MINIO / "bin" / "mc", "--quiet", "mirror", "atoll/files", "down")
 
 
-def by_duckdb(bench):
+def run_duckdb(bench, statement):
     extension = next(DUCKDB.rglob("httpfs.duckdb_extension"), None)
     if extension is None:
         pytest.skip("DuckDB is not installed; see tools/long/duckdb.sh")
-    run = partial(bench.run, DUCKDB / "bin" / "python", "-c", DUCKDB_PROGRAM, extension)
+    return bench.run(DUCKDB / "bin" / "python", "-c", DUCKDB_PROGRAM, extension, statement)
+
+
+def write_table(bench):
     rows = "SELECT range AS n, range % 400 AS part, md5(range::text) AS t FROM range(400000)"
-    run(f"COPY ({rows}) TO 's3://tables/t' (FORMAT parquet, PARTITION_BY part)")
+    run_duckdb(bench, f"COPY ({rows}) TO 's3://tables/t' (FORMAT parquet, PARTITION_BY part)")
+
+
+def by_duckdb(bench):
     query = "SELECT sum(n) FROM 's3://tables/t/*/*.parquet' WHERE t = md5(n::text)"
-    assert run(query).endswith(f"[({sum(range(400000))},)]\n")  # after a progress bar
+    output = run_duckdb(bench, query)
+    assert output.endswith(f"[({sum(range(400000))},)]\n")  # after a progress bar
 
 
 def object_reads(store, user):
@@ -131,7 +152,10 @@ def test_nearly_all_reads_are_native(store, tmp_path, client):
         bench.variables |= dict.fromkeys(
             ("AWS_CA_BUNDLE", "SSL_CERT_FILE"), str(store.authority_file)
         )
-    client(bench)
+    if client is by_duckdb:
+        write_table(bench)
+    with warm_index(store):
+        client(bench)
     assert client is by_duckdb or contents(tmp_path / "down") == FILES
     reads = object_reads(store, client.__name__)
     print(f"{client.__name__}: {sum(reads)} of {len(reads)} reads were native")  # noqa: T201
