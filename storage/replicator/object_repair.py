@@ -33,6 +33,7 @@ from storage.model.object import object_prefix, outranks, record_digest
 from storage.model.sums import DIGEST_SIZE_BYTES, ring_key
 from storage.placement.voters import Placement, of_range
 from storage.proxy.agreement.quorum import majority
+from storage.proxy.registers.lock_conflicts import removes_newer_lock
 from storage.proxy.store import Store
 from storage.replica import reads
 from storage.replica.interface import Replica, ReplicaFailedError, is_too_large
@@ -189,6 +190,8 @@ class ObjectRepair:
             )
             whole = [copy for copy in copies if copy.name_hash in lacking]
             await self._take(span, _lacking(whole, ours), _decided(span.policy, whole, lacking))
+            if span.is_arriving:
+                _check_locks(span, [one for one in whole if lacking[one.name_hash] is None], ours)
             older = [
                 copy
                 for copy in _lacking([one for one in copies if one.name_hash in busy], ours)
@@ -386,6 +389,22 @@ async def _read_from_peer(span: Span, names: list[bytes]) -> tuple[int, list[Cop
     with isolate(f"the versions of {item}"):
         raise UnavailableError("they are too many to be repaired")
     return 0, []
+
+
+def _check_locks(span: Span, undecided: Sequence[Copy], ours: Sequence[Copy]) -> None:
+    """Fail for each of the device's deletions against which the peer has a newer object lock.
+
+    The lock may have been acknowledged before the device joined. The ring change must wait until
+    that is settled, or the deletion could become a majority when a voter with the lock leaves.
+    """
+    held = {(one.name_hash, one.record.version_id): one.record for one in ours}
+    for copy in undecided:
+        record = copy.record
+        own = held.get((copy.name_hash, record.version_id))
+        if own is not None and removes_newer_lock(own, record):
+            span.report.failed += 1
+            with isolate(f"object {record.account}/{record.container}/{record.name}"):
+                raise UnavailableError("its replicas differ about a deletion and an object lock")
 
 
 def _count(report: ObjectReport, *, is_whole: bool) -> None:

@@ -22,8 +22,13 @@ from storage.proxy.registers.read_repair import Found
 
 def is_locked_out(found: Found, record: ObjectRecord, voters: int) -> bool:
     """Tell whether a deletion must be rolled back, because half of the voters have a newer lock."""
-    locks = _locks(found, record).values()
-    return sum(one.changed > revision_of(record) for one in locks) >= blocking(voters)
+    held = [one for one in found.values() if one]
+    return sum(removes_newer_lock(record, one) for one in held) >= blocking(voters)
+
+
+def removes_newer_lock(record: ObjectRecord, other: ObjectRecord) -> bool:
+    """Tell whether `record` would remove `other`, a locked copy with a later change."""
+    return _removes_lock(record, other) and other.changed > revision_of(record)
 
 
 def overrides_locks(
@@ -52,9 +57,12 @@ def overrides_locks(
 
 def _locks(found: Found, record: ObjectRecord) -> dict[int, ObjectRecord]:
     """Return the locked copies that a record would remove, by voter."""
-    return {
-        number: one
-        for number, one in found.items()
-        if one and protects(one.system, record.changed_s, bypass_governance=False)
-        if outranks(record, one) and not (record.is_data and record.write_id == one.write_id)
-    }
+    return {number: one for number, one in found.items() if one and _removes_lock(record, one)}
+
+
+def _removes_lock(record: ObjectRecord, other: ObjectRecord) -> bool:
+    return (
+        outranks(record, other)
+        and not (record.is_data and record.write_id == other.write_id)
+        and protects(other.system, record.changed_s, bypass_governance=False)
+    )

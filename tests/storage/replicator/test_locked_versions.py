@@ -203,3 +203,34 @@ async def test_the_deletion_of_a_version_under_a_hold_is_sent_to_no_voter(
         monkeypatch.setattr(env.store.records.writes, "send", None)
         with pytest.raises(LockedError):
             await delete(env, version)
+
+
+@pytest.mark.parametrize("is_filled", [True, False])
+async def test_a_new_voter_with_a_failed_deletion_is_incomplete_until_the_hold_has_won(
+    autojump_clock, monkeypatch, is_filled
+):
+    """Otherwise the deletion becomes a majority when a voter with the hold leaves."""
+
+    async def time_out(*_):
+        raise UnavailableError("timed out")
+
+    async with bucket(3) as env:
+        version = await hold_after_a_failed_deletion(env, was_locked=False)
+        new = env.env.devices[FOURTH].replica
+        grave = await held_by(env, THIRD, version)
+        name_hash = env.env.hasher("AUTH_a", "c", "o")
+        await new.commit([PutObject(0, name_hash, grave, b"", authority=Authority.PEER)], 5)
+        assert await held_by(env, FOURTH, version) == grave
+        new.is_filled = is_filled
+        with monkeypatch.context() as patch:
+            patch.setattr(env.store.objects, "settle", time_out)
+            assert (await repair(env, FOURTH)).records_failed
+
+        await repair(env, 0)
+        assert not (await repair(env, FOURTH)).records_failed
+        new.is_filled = True
+        replace_first(env, Way(joined=1, left=1))
+        for number in (1, THIRD, FOURTH):
+            await repair(env, number)
+        assert await env.read("o", version.version_id) == b"locked"
+        assert await listed(env) == ["o"]
