@@ -17,10 +17,12 @@ from identity.service.login_throttle import KNOWN_MAX, LoginThrottle
 from identity.service.methods import NOBODY
 
 SOURCE = random.Random(3)
+# scrypt uses the secret as an HMAC key, which is padded with zero bytes, so trailing ones are lost.
+SECRETS = st.text().map(lambda text: text.rstrip("\0"))
 
 
 @settings(max_examples=25)
-@given(st.text(), st.text())
+@given(SECRETS, SECRETS)
 def test_only_the_secret_fits_its_hash(secret: str, other: str) -> None:
     kept = hash_secret(secret, FOR_MACHINES, SOURCE)
     assert is_secret(secret, kept)
