@@ -7,7 +7,7 @@ import pytest
 
 from tests.cloud.running_cloud import RunningCloud
 from tests.compute.conftest import tiny_image as tiny_image
-from tests.compute.real_cloud import FLAGS, end
+from tests.compute.real_cloud import FLAGS, Client, end
 from tests.compute.real_user import until
 from tests.compute.test_ec2_vpc_packets import client
 from tests.orchestration.aws_stacks import ref, resource
@@ -45,6 +45,8 @@ GROUP = {  # it admits only the load balancer
 def stacks(tmp_path, tiny_image):
     cloud = RunningCloud(tmp_path / "data")
     cloud.start(*FLAGS, "--set", "aws.substitute_image=tiny")
+    # A load balancer is in the state ERROR until the host's agent has reported.
+    until(lambda: Client(cloud).run("network", "agent", "list", "-f", "json"), PATIENCE_S, 1)
     with closing(client(tmp_path / "data", "cloudformation")) as stacks:
         yield stacks
     end(cloud)
