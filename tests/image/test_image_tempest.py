@@ -9,6 +9,7 @@ import pytest
 from tests.image.disk_images import DISK, converted
 from tests.image.image_cloud import CLIENTS, image_cloud
 from tests.image.web_server import WebServer
+from tests.tempest.rig import record_totals
 
 pytestmark = [pytest.mark.long, pytest.mark.sandbox]
 
@@ -70,6 +71,8 @@ def test_tempest(tmp_path: Path, web: WebServer, monkeypatch: pytest.MonkeyPatch
             *("run", "--serial", "--exclude-regex", "|".join(LEFT_OUT)),
             TEMPEST_CONFIG_DIR=str(tmp_path),
         )
-    assert int(re.findall(r"Passed: (\d+)", report)[0]) >= 81, report
+    passed = int(re.findall(r"Passed: (\d+)", report)[0])
+    assert passed >= 81, report
     reasons = re.findall(r"SKIPPED: (.*)", report)
+    record_totals(passed=passed, skipped=len(reasons))
     assert [one for one in reasons if not any(known in one for known in SKIPPED)] == []

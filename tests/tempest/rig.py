@@ -114,11 +114,16 @@ def run(
     return [json.loads(line) for line in report.read_text().splitlines()]
 
 
+def record_totals(**totals: int) -> None:
+    """Add the current test's counts of outcomes to `TOTALS`."""
+    with TOTALS.open("a") as file:
+        print(json.dumps({"test": os.environ["PYTEST_CURRENT_TEST"], **totals}), file=file)
+
+
 def judge(outcomes: list[dict[str, Any]], skipped: Collection[str]) -> None:
     """See that no test failed, and that each skip's reason has one of these phrases."""
     totals = Counter(one["outcome"] for one in outcomes)
-    with TOTALS.open("a") as file:
-        print(json.dumps({"test": os.environ["PYTEST_CURRENT_TEST"], **totals}), file=file)
+    record_totals(**totals)
     failed = [f"{one['test']}\n{one['text']}" for one in outcomes if one["outcome"] == "failed"]
     assert not failed, "\n".join(failed)
     reasons = {one["text"].lower() for one in outcomes if one["outcome"] == "skipped"}

@@ -21,7 +21,7 @@ from tests.cloud.running_cloud import RunningCloud
 from tests.compute.real_cloud import CLIENTS, FLAGS, end
 from tests.compute.real_user import GLANCE, NEUTRON, NOVA, User
 from tests.compute.simulated_hosts import simulated_cloud
-from tests.tempest.rig import QUICK_LOGINS
+from tests.tempest.rig import QUICK_LOGINS, record_totals
 
 TOOLS = Path(__file__).parents[2] / "build" / "tofu"
 TOFU = TOOLS / "opentofu" / "bin" / "tofu"
@@ -148,6 +148,8 @@ class Acceptance:
             told[-2000:] for name, told in reports.items() if not re.search(fine + name, told)
         ]
         assert not failed, "\n".join(failed)
+        passed = sum(f"--- PASS: {name}" in report for name, report in reports.items())
+        record_totals(passed=passed, skipped=len(reports) - passed)
 
     def _project(self, name: str) -> dict[str, str]:
         """Make a project with a network, since tests find things by name; return its variables."""

@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 
+from tests.tempest.rig import record_totals
 from tests.volume.volume_cloud import CLIENTS, VolumeCloud, volume_cloud
 
 pytestmark = [pytest.mark.long, pytest.mark.sandbox]
@@ -83,4 +84,5 @@ def test_tempest(tmp_path: Path) -> None:
     report = (tmp_path / "report").read_text()
     assert re.search(r"Passed: [1-9].*Failed: 0\n", report, re.DOTALL), report[-20_000:]
     reasons = re.findall(r"SKIPPED: (.*)", report)
+    record_totals(passed=int(re.findall(r"Passed: (\d+)", report)[0]), skipped=len(reasons))
     assert [one for one in reasons if not any(known in one for known in SKIPPED)] == []
