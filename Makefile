@@ -138,7 +138,8 @@ site: .venv/installed-check
 # A comparison with a release compiles nothing by itself: two builds would take twenty minutes.
 BENCH_INPUTS := .venv/compiled .venv-clients/installed build/tiny.qcow2
 bench: .venv/installed-test $(if $(findstring --against,$(ARGS)),,$(BENCH_INPUTS))
-	@tools/programs.sh wrk fio qemu-nbd=qemu-utils nbdfuse=libnbd-bin
+	@tools/programs.sh wrk fio rsync qemu-nbd=qemu-utils nbdfuse=libnbd-bin
+	@$(if $(findstring --page,$(ARGS)),tools/long/ceph.sh)
 	@tools/long/soak.sh
 	$(BIN)/python -m benchmarks $(ARGS)
 

@@ -182,7 +182,7 @@ def _options() -> argparse.Namespace:
         type=Path,
         metavar="FILE",
         help="update this page, its chart and its data; by default, with the published suites "
-        "that this commit lacks",
+        "that have not run since the product last changed",
     )
     options = parser.parse_args()
     if options.against and (options.only or options.page):

@@ -37,6 +37,7 @@ PUBLISHED = (  # short suites first, so that a broken setup fails early
     "volume_full",
 )
 MODIFIED = "uncommitted changes"
+_NOT_THE_PRODUCT = (":!docs", ":!*.md", ":!tests", ":!benchmarks", ":!Makefile", ":!tools/long*")
 
 
 class Conditions(NamedTuple):
@@ -65,8 +66,12 @@ Results = Mapping[str, Result]
 
 
 def current_conditions(quick: bool) -> Conditions:
-    """Return the conditions of a suite that starts now."""
-    commit = _git("rev-parse", "--short=8", "HEAD")
+    """Return the conditions of a suite that starts now.
+
+    The commit is the last one that changed the product, so that a fix to a test or to one suite
+    does not discard hours of results.
+    """
+    commit = _git("log", "-1", "--format=%h", "--abbrev=8", "--", *_NOT_THE_PRODUCT)
     deviations = {
         # A run rewrites the manual itself.
         MODIFIED: not commit or _git("status", "-s", "-uno", "--", ":!docs", ":!README.md"),

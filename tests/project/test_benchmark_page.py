@@ -92,6 +92,24 @@ def test_deviations_are_detected(tmp_path, monkeypatch):
     assert "repair" in results.pending({"repair": Result(conditions, 0, [])}, conditions)
 
 
+@pytest.mark.process
+@pytest.mark.parametrize(
+    ("changed", "is_product"),
+    [("docs/a.jsonl", False), ("tests/a.py", False), ("benchmarks/a.py", False), ("a.py", True)],
+)
+def test_only_a_change_of_the_product_outdates_results(tmp_path, monkeypatch, changed, is_product):
+    def commit(name):
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).touch()
+        script = "git init; git add .; git -c user.name=a -c user.email=a@b commit -m a"
+        subprocess.run(["sh", "-ec", script], cwd=tmp_path, check=True)
+        return results.current_conditions(False)
+
+    monkeypatch.setattr(results, "ROOT", tmp_path)
+    done = {"repair": Result(commit("first.py"), 0, [])}
+    assert ("repair" in results.pending(done, commit(changed))) == is_product
+
+
 @pytest.fixture
 def bench(tmp_path, monkeypatch):
     """Run the command with fake suites; return its status and the suites that it measured."""
