@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import sys
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
@@ -17,6 +18,7 @@ from benchmarks.load import MIB
 from benchmarks.peers import stores
 from benchmarks.peers.client import evict
 from benchmarks.report import Comparison, Row, ratio_row
+from benchmarks.s3.wire import DEADLINE_S
 from benchmarks.wan.cluster import run_atoll
 from benchmarks.wan.network import Network
 
@@ -81,9 +83,15 @@ def _measure(network: Network, store: str, options: argparse.Namespace) -> Sampl
         for load in options.load:
             for fault in (HEALTHY, *options.fault):
                 evict(disk)
+                operations = loads[load]
+                if store not in POLICIES and fault != HEALTHY:
+                    operations = {
+                        name: partial(_capped, operation, f"{store}, {FAULTS[fault]}: {name}")
+                        for name, operation in operations.items()
+                    }
                 with faults[fault]():
-                    _repeat(loads[load], fault, 1.0 if fault == HEALTHY else LOADS[load])
-                    samples |= _repeat(loads[load], fault, options.seconds)
+                    _repeat(operations, fault, 1.0 if fault == HEALTHY else LOADS[load])
+                    samples |= _repeat(operations, fault, options.seconds)
     return samples
 
 
@@ -108,6 +116,15 @@ def _slow_disk(group: Path, disk: Path) -> Iterator[None]:
         yield
     finally:
         loop_devices.set_limits(group, disk)
+
+
+def _capped(operation: Callable[[], float], title: str) -> float:
+    """Time a peer's request. Its timeout is a result, whereas one of Atoll fails the suite."""
+    try:
+        return operation()
+    except TimeoutError:
+        print(f"\n{title} got no response in {DEADLINE_S:.0f} s", file=sys.stderr)
+        return DEADLINE_S
 
 
 def _repeat(operations: Operations, fault: str, duration_s: float) -> Samples:
