@@ -53,11 +53,13 @@ ON_ONE_NODE = (
 ON_THREE_NODES = (
     Work("HEAD", SMALL, 1),
     *(Work(method, size, 32) for size in (SMALL, LARGE) for method in ("GET", "PUT")),
+    Work("PUT", HUGE, 1),
 )
+ON_FOUR_NODES = (Work("PUT", LARGE, 1), Work("PUT", LARGE, 32), Work("PUT", HUGE, 1))
 SHAPES = (
     ("", (), ON_ONE_NODE),
     ("3 nodes: ", ("--nodes", "3", "--replicas", "3"), ON_THREE_NODES),
-    ("2+2: ", ("--nodes", "4", "--policy", "ec:2+2"), (Work("PUT", LARGE, 1),)),
+    ("2+2: ", ("--nodes", "4", "--policy", "ec:2+2"), ON_FOUR_NODES),
 )
 """The start of the rows' names, the flags of `atoll up`, and the loads."""
 VOLUME_LOADS = tuple(
