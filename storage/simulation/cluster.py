@@ -23,7 +23,7 @@ from storage.model.path import PathHasher
 from storage.model.policies import Policies, first_policies
 from storage.placement.node_file import NodeIdentity, rpc_address, write_node
 from storage.placement.rings import ACCOUNTS, CONTAINERS, Rings, write_rings
-from storage.placement.rings_file import RingsFile
+from storage.placement.rings_file import RingsFile, Stage
 from storage.placement.voters import Placement
 from storage.settings import StorageSettings
 from storage.simulation.doors.users import USERS_FILE
@@ -240,6 +240,7 @@ class Cluster:
         ]
         self.lead_s = 0.0
         self._placed: tuple[Rings, Placement] | None = None
+        self._before_join: tuple[Rings, Placement] | None = None
         self.abandoned: set[int] = set()
         self.unmounted: dict[int, DeviceCopy] = {}
         self.second: Cluster | None = None
@@ -330,6 +331,19 @@ class Cluster:
         if self._placed is None or self._placed[0] is not rings:
             self._placed = rings, rings.placement()
         return self._placed[1]
+
+    def count_voters_min(self, policy: int, name_hash: bytes) -> int:
+        """Return the fewest voters of a name by which a write can still be acknowledged.
+
+        While a voter joins, requests may use the previous voters until a majority refuses them.
+        """
+        rings, placement = self.newest, self.placement
+        if rings.file.stage in (Stage.JOINING, Stage.FENCED):
+            if self._before_join is None or self._before_join[0] is not rings:
+                file = replace(rings.file, joined=rings.file.joined - 1)
+                self._before_join = rings, replace(rings, file=file).placement()
+            placement = self._before_join[1]
+        return len(placement.object(policy, name_hash))
 
     @property
     def devices(self) -> list[int]:

@@ -139,7 +139,7 @@ class Durability(Activity):
         newer = {place: record for place, record in copies.items() if record.changed > latest}
         # Any devices count here, because the voters may change before the name's next commit.
         for policy, count in Counter(policy for policy, _ in newer).items():
-            if count >= majority(len(self._cluster.placement.object(policy, name_hash))):
+            if count >= majority(self._cluster.count_voters_min(policy, name_hash)):
                 self._live[name_hash].pop(version, None)
         writes = {(record.changed, policy): record for (policy, _), record in newer.items()}
         for (changed, policy), record in sorted(writes.items(), reverse=True):

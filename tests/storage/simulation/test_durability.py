@@ -24,6 +24,9 @@ from storage.model.object import Location, Where, object_prefix, tombstone
 from storage.model.row import STORAGE_CLASS
 from storage.model.tiers import tier_object_of
 from storage.model.trash import to_trash
+from storage.node.planning import plan_change
+from storage.placement.rings import write_rings
+from storage.placement.rings_file import Stage
 from storage.proxy.engine import Attributes, BytesBody
 from storage.s3.encryption.seal import Mode, Seal
 from storage.simulation import machine
@@ -127,12 +130,15 @@ async def erase_key(node, rewrapped_on=1):
     await node.store.create_container("a", "other", {})
 
 
-def run_checked(monkeypatch, action):
+SHAPE = Shape(1, 3, 3, 1, coded=(2, 1), has_tiers=True)
+
+
+def run_checked(monkeypatch, action, shape=SHAPE):
     monkeypatch.setattr(machine, "DUTIES", ())
     rng = random.Random(0)
-    faults = FaultInjector(rng, 3, lambda *_: None)
+    faults = FaultInjector(rng, shape.devices, lambda *_: None)
     faults.counts["bits rot"] = 1  # it spares a copy, so it excuses no loss
-    cluster = Cluster(Shape(1, 3, 3, 1, coded=(2, 1), has_tiers=True), rng, faults)
+    cluster = Cluster(shape, rng, faults)
     run = RunContext(0, 0, cluster, rng, Checker(), (), faults.note, Counter(), False)
     durability = Durability(run)
     faults.commit_checks.append(durability.check_commit)
@@ -187,6 +193,40 @@ def test_a_rebuilt_fragment_may_be_dropped_until_the_cluster_has_healed(monkeypa
 
     run_checked(monkeypatch, abandon_repair)
     assert dropped
+
+
+def delete_on_two_of_four_voters(monkeypatch, stage):
+    """Two of three voters take a deletion, while the newest rings already have a fourth."""
+    dropped = []
+
+    async def delete(node):
+        record, name_hash = await put(node.store, CODED)
+        cluster = CLUSTER.get()
+        voters = cluster.placement.object(CODED, name_hash)
+        plan = plan_change(cluster.newest, "", lambda ring: ring.set_weight(voters[0], 0), 10**6)
+        joined = replace(plan.file, cluster_id=cluster.newest.file.cluster_id, joined=1)
+        write_rings(cluster.machines[0].disk, DATA.rings, replace(joined, stage=stage))
+        assert (len(voters), len(cluster.placement.object(CODED, name_hash))) == (3, 4)
+        now = node.store.records.context.clock.now()
+        deletion = PutObject(CODED, name_hash, tombstone("a", "c", "o", record.container_id, now))
+        for number in voters[:2]:
+            await node.replicas[number].take([deletion], 1)
+        drop = DropFragments(CODED, name_hash, record.payload_id)
+        dropped.extend(await node.replicas[map_of(record).devices[0]].take([drop], 1))
+
+    run_checked(monkeypatch, delete, Shape(1, 5, 3, 1, coded=(2, 2)))
+    return dropped
+
+
+@pytest.mark.parametrize("stage", [Stage.JOINING, Stage.FENCED])
+def test_the_previous_voters_may_delete_an_object_while_a_voter_joins(monkeypatch, stage):
+    assert delete_on_two_of_four_voters(monkeypatch, stage)
+
+
+def test_the_previous_voters_are_no_majority_once_they_are_fenced(monkeypatch):
+    with pytest.raises(ExceptionGroup) as raised:
+        delete_on_two_of_four_voters(monkeypatch, Stage.PROVING)
+    assert raised.group_contains(ViolationError, match="'a/c/o' lacks fragment 0")
 
 
 def test_an_outdated_tombstone_of_a_tier_object_is_no_loss(monkeypatch):
