@@ -37,7 +37,10 @@ PUBLISHED = (  # short suites first, so that a broken setup fails early
     "volume_full",
 )
 MODIFIED = "uncommitted changes"
-_NOT_THE_PRODUCT = (":!docs", ":!*.md", ":!tests", ":!benchmarks", ":!Makefile", ":!tools/long*")
+_NOT_THE_PRODUCT = (
+    *(":!docs", ":!*.md", ":!benchmarks", ":!Makefile"),
+    *(":!tests", ":!tools/long*", ":!storage/simulation"),
+)
 
 
 class Conditions(NamedTuple):
