@@ -127,6 +127,13 @@ class Placement:
         """
         return self._objects[policy].of(name_hash)
 
+    def has_extra_voter(self, policy: int, name_hash: bytes, voters: Sequence[int]) -> bool:
+        """Return whether a ring change has given an object these voters, and others may have fewer.
+
+        A node whose rings are one step away may then lack one of them, and need a smaller majority.
+        """
+        return len(voters) > self._objects[policy].count_min(name_hash)
+
     @property
     def policies(self) -> tuple[int, ...]:
         """The numbers of all storage policies."""
@@ -399,6 +406,11 @@ class _Voters:
             if self._ring.power <= _CACHED_POWER_MAX:
                 self._known[leading] = voters
         return voters
+
+    def count_min(self, name_hash: bytes) -> int:
+        """Return the number of voters before a change or after it, whichever is smaller."""
+        count = len(_voters_in(self._ring, self._count, self._ring.partition(name_hash)))
+        return count if self._coming is None else min(count, self._coming.count_min(name_hash))
 
     def _of_partitions(self) -> list[tuple[int, ...]]:
         ours = _table(self._ring, self._count)

@@ -332,8 +332,8 @@ class Cluster:
             self._placed = rings, rings.placement()
         return self._placed[1]
 
-    def count_voters_min(self, policy: int, name_hash: bytes) -> int:
-        """Return the fewest voters of a name by which a write can still be acknowledged.
+    def oldest_voters(self, policy: int, name_hash: bytes) -> tuple[int, ...]:
+        """Return a name's voters in the oldest rings under which a write can be acknowledged.
 
         While a voter joins, requests may use the previous voters until a majority refuses them.
         """
@@ -343,7 +343,7 @@ class Cluster:
                 file = replace(rings.file, joined=rings.file.joined - 1)
                 self._before_join = rings, replace(rings, file=file).placement()
             placement = self._before_join[1]
-        return len(placement.object(policy, name_hash))
+        return placement.object(policy, name_hash)
 
     @property
     def devices(self) -> list[int]:

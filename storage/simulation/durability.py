@@ -139,7 +139,10 @@ class Durability(Activity):
         newer = {place: record for place, record in copies.items() if record.changed > latest}
         # Any devices count here, because the voters may change before the name's next commit.
         for policy, count in Counter(policy for policy, _ in newer).items():
-            if count >= majority(self._cluster.count_voters_min(policy, name_hash)):
+            needed = majority(len(self._cluster.placement.object(policy, name_hash)))
+            oldest = self._cluster.oldest_voters(policy, name_hash)
+            among_oldest = sum((policy, device) in newer for device in oldest)
+            if count >= needed or among_oldest >= majority(len(oldest)):
                 self._live[name_hash].pop(version, None)
         writes = {(record.changed, policy): record for (policy, _), record in newer.items()}
         for (changed, policy), record in sorted(writes.items(), reverse=True):

@@ -422,7 +422,7 @@ class Registers:
                 if is_locked or (is_ahead and may_withdraw(best, found, len(name.voters))):
                     taken = {**holders, **dict.fromkeys(taken_by, record)}
                     await self._read_repair.take_back(looked, taken, ballot)
-                elif _may_have_counted(found, best, needed):
+                elif _may_have_counted(found, best, needed, self._majority_min(name, votes)):
                     raise UnavailableError("no majority takes what may have been acknowledged")
                 elif ballot is not None and record.changed == ballot.timestamp and taken_by:
                     raise OutvotedError("another record would have the timestamp of this one")
@@ -435,6 +435,16 @@ class Registers:
         if sum(one is None for one in found.values()) < needed:
             raise UnavailableError("no record is at a majority")
         return None
+
+    def _majority_min(self, name: Name, votes: Votes) -> int:
+        """Return how few voters may have acknowledged a record that a repair could not complete.
+
+        A node whose rings are one step away may have needed fewer. That is ignored if a
+        lock refuses the record, because the repair would otherwise never end.
+        """
+        has_extra = self._placement.has_extra_voter(name.policy, name.hash, name.voters)
+        is_locked = bool(votes.refused_by(Status.LOCKED))
+        return majority(len(name.voters) - (has_extra and not is_locked))
 
     async def _finish(
         self, looked: Looked, found: Found, record: ObjectRecord, ballot: Ballot | None
@@ -487,17 +497,22 @@ def _is_overtaken(found: Found, needed: int, newer: Iterable[ObjectRecord]) -> b
     )
 
 
-def _may_have_counted(found: Found, record: ObjectRecord, needed: int) -> bool:
+def _may_have_counted(
+    found: Found, record: ObjectRecord, needed: int, needed_min: int | None = None
+) -> bool:
     """Tell whether a majority may once have held a record, although some replicas hold newer ones.
 
     "Newer" means newer than the original write. A later round may have reissued the record on a
     minority only, after a majority had held the original. Once a majority holds newer records, this
     does not matter any more.
+
+    Args:
+        needed_min: the size of a majority for the record's writer, if that may have been smaller.
     """
     written = record._replace(changed=lineage_of(record)[0])
     others = [one for one in found.values() if one is not None and not outranks(written, one)]
     newer = [one for one in others if outranks(one, written) and outranks(record, one)]
-    return len(others) >= needed > len(newer)
+    return len(others) >= (needed_min or needed) and len(newer) < needed
 
 
 def _created(found: Found) -> Timestamp:

@@ -411,7 +411,10 @@ class Writes:
         name, numbers = target.name, votes.accepted_by()
         replaced = [votes.answers[number][0].detail for number in numbers if number in name.voters]
         found = await read_versions(self._voters, name, record, name.voters)
-        if may_withdraw(record, found, len(name.voters), max(replaced, default=ZERO)):
+        # Half of the voters may be a majority for a node with other rings, which relies on it.
+        is_changing = self._placement.has_extra_voter(name.policy, name.hash, name.voters)
+        newest = None if is_changing else max(replaced, default=ZERO)
+        if may_withdraw(record, found, len(name.voters), newest):
             await self._withdraw(target, record, rows, numbers)
 
     async def _withdraw(

@@ -195,7 +195,7 @@ def test_a_rebuilt_fragment_may_be_dropped_until_the_cluster_has_healed(monkeypa
     assert dropped
 
 
-def delete_on_two_of_four_voters(monkeypatch, stage):
+def delete_on_two_of_four_voters(monkeypatch, stage, deleting=slice(2)):
     """Two of three voters take a deletion, while the newest rings already have a fourth."""
     dropped = []
 
@@ -209,7 +209,7 @@ def delete_on_two_of_four_voters(monkeypatch, stage):
         assert (len(voters), len(cluster.placement.object(CODED, name_hash))) == (3, 4)
         now = node.store.records.context.clock.now()
         deletion = PutObject(CODED, name_hash, tombstone("a", "c", "o", record.container_id, now))
-        for number in voters[:2]:
+        for number in cluster.placement.object(CODED, name_hash)[deleting]:
             await node.replicas[number].take([deletion], 1)
         drop = DropFragments(CODED, name_hash, record.payload_id)
         dropped.extend(await node.replicas[map_of(record).devices[0]].take([drop], 1))
@@ -223,9 +223,14 @@ def test_the_previous_voters_may_delete_an_object_while_a_voter_joins(monkeypatc
     assert delete_on_two_of_four_voters(monkeypatch, stage)
 
 
-def test_the_previous_voters_are_no_majority_once_they_are_fenced(monkeypatch):
+@pytest.mark.parametrize(
+    ("stage", "deleting"),
+    [(Stage.PROVING, slice(2)), (Stage.JOINING, slice(2, 4))],
+    ids=["the previous rings are fenced", "one is the newcomer"],
+)
+def test_two_of_four_voters_are_otherwise_no_majority(monkeypatch, stage, deleting):
     with pytest.raises(ExceptionGroup) as raised:
-        delete_on_two_of_four_voters(monkeypatch, Stage.PROVING)
+        delete_on_two_of_four_voters(monkeypatch, stage, deleting)
     assert raised.group_contains(ViolationError, match="'a/c/o' lacks fragment 0")
 
 

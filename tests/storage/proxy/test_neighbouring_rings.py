@@ -1,0 +1,75 @@
+"""Two of four voters are a majority for a node whose rings are one step away, and have three."""
+
+from contextlib import ExitStack, suppress
+
+import pytest
+
+from storage.model.errors import UnavailableError
+from storage.placement.voters import Way
+from tests.storage.memory_store import memory_store
+from tests.storage.pauses import paused
+from tests.storage.proxy.test_failed_overwrites import Subject
+from tests.storage.proxy.test_withdrawals import NEW, OLD, write_ahead
+from tests.storage.replicator.test_reclaim_age import place
+
+THIRD = 2
+
+
+@pytest.fixture
+async def subject(autojump_clock):
+    """An object on all four voters, of which the last has just joined."""
+    async with memory_store(devices=4, replicas=4) as memory:
+        place(memory, 3, Way(joined=1))
+        await memory.store.create_container("a", "c", {})
+        subject = Subject(memory, await memory.store.container("a", "c"))
+        await subject.put(OLD)
+        yield subject
+
+
+async def test_a_write_on_two_of_the_previous_voters_is_not_rolled_back(subject):
+    """A node with the previous rings may have read it, and freed the old object's fragments."""
+    await write_ahead(subject, (0, 1))
+    assert await subject.read() == NEW
+
+
+async def test_a_write_is_not_rolled_back_if_a_voter_has_left_meanwhile(subject):
+    writes = subject.store.records.writes
+    async with paused(lambda: write_ahead(subject, (0, 1)), writes, "_withdraw_if_safe"):
+        place(subject.memory, 3)
+    assert await subject.read() == NEW
+
+
+async def test_a_write_is_rolled_back_once_four_voters_are_the_rule(subject):
+    place(subject.memory, 4)
+    await write_ahead(subject, (0, 1))
+    assert await subject.read() == OLD
+
+
+async def test_a_round_does_not_pass_over_what_the_previous_voters_acknowledged(
+    subject, monkeypatch
+):
+    """All connections fail while the round completes the write, and then return."""
+    place(subject.memory, 3)
+    with subject.without(THIRD):
+        await subject.put(NEW)
+    place(subject.memory, 3, Way(joined=1))
+    voters, write = subject.memory.voters, type(subject.memory.voters).write
+    repair = subject.store.records.registers._read_repair
+    finish = repair.finish
+
+    async def write_unsent(*arguments):
+        with ExitStack() as stack:
+            for number in subject.voters:
+                stack.enter_context(subject.without(number))
+            return await write(*arguments)
+
+    async def fail_to_finish(looked, found, record, *arguments):
+        with monkeypatch.context() as patches:
+            if record.changed == max(one.changed for one in found.values()):
+                patches.setattr(type(voters), "write", write_unsent)
+            return await finish(looked, found, record, *arguments)
+
+    with monkeypatch.context() as patches, suppress(UnavailableError):
+        patches.setattr(repair, "finish", fail_to_finish)
+        await subject.amend()
+    assert await subject.read() == NEW
