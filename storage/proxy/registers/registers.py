@@ -422,7 +422,7 @@ class Registers:
                 if is_locked or (is_ahead and may_withdraw(best, found, len(name.voters))):
                     taken = {**holders, **dict.fromkeys(taken_by, record)}
                     await self._read_repair.take_back(looked, taken, ballot)
-                elif _may_have_counted(found, best, needed, self._majority_min(name, votes)):
+                elif _may_have_counted(found, best, needed, self._least_majority(name, votes)):
                     raise UnavailableError("no majority takes what may have been acknowledged")
                 elif ballot is not None and record.changed == ballot.timestamp and taken_by:
                     raise OutvotedError("another record would have the timestamp of this one")
@@ -436,7 +436,7 @@ class Registers:
             raise UnavailableError("no record is at a majority")
         return None
 
-    def _majority_min(self, name: Name, votes: Votes) -> int:
+    def _least_majority(self, name: Name, votes: Votes) -> int:
         """Return how few voters may have acknowledged a record that a repair could not complete.
 
         A node whose rings are one step away may have needed fewer. That is ignored if a

@@ -315,7 +315,7 @@ class Writes:
         refusal = votes.refusal
         full = [one for one in votes.refused_by(Status.FULL) if one in asked]
         self._capacity.full.update(full)
-        is_nowhere = votes.is_surely_nowhere(asked) or _is_outdated(votes, target, record)
+        is_nowhere = votes.is_surely_nowhere(asked) or self._is_outdated(votes, target, record)
         is_gone = len(votes.refused_by(Status.GONE)) >= blocking(len(target.container_voters))
         has_new_route, sent_to = False, replace(target)
         if votes.refused_by(Status.OUTDATED) if target.route is None else is_rerouted(votes):
@@ -327,7 +327,10 @@ class Writes:
             _GONE.reached()
             if is_nowhere:
                 return ContainerMissingError("deleted meanwhile")
-            await self._withdraw(sent_to, record, rows, votes.accepted_by())
+            if self._placement.is_changing:  # the voters that refused may only lack the container
+                await self._withdraw_if_safe(sent_to, record, rows, votes)
+            else:
+                await self._withdraw(sent_to, record, rows, votes.accepted_by())
             return OutcomeUnknownError("deleted meanwhile, where most could tell")
         if len(votes.refused_by(Status.AHEAD)) >= blocking(len(target.name.voters)):
             _AHEAD.reached()
@@ -351,6 +354,18 @@ class Writes:
         if refusal is Status.FULL:
             return StoreFullError("the devices are full")
         return UnavailableError("too few devices answered")
+
+    def _is_outdated(self, votes: Votes, target: Target, record: ObjectRecord) -> bool:
+        """Tell whether a null version can never count, because too many voters hold a newer one.
+
+        Devices that took it replace it by the newer one as soon as the two are compared. Nor did it
+        count before the newer one arrived: a reader would have brought it to one of these voters.
+        With an extra voter, that is true only if they are a majority.
+        """
+        name, refused = target.name, votes.refused_by(Status.STALE)
+        has_extra = self._placement.has_extra_voter(name.policy, name.hash, name.voters)
+        needed = majority(len(name.voters)) if has_extra else blocking(len(name.voters))
+        return record.is_null and len(refused) >= needed
 
     async def _reroute(self, target: Target, votes: Votes) -> bool:
         """Give a target the current route after a refusal; return whether a retry makes sense.
@@ -436,16 +451,6 @@ class Writes:
             groups[number] += rows_back if number in target.container_voters else []
         with trio.move_on_after(WITHDRAW_DEADLINE_S):
             await self._voters.write(groups, list(groups))
-
-
-def _is_outdated(votes: Votes, target: Target, record: ObjectRecord) -> bool:
-    """Tell whether a null version can never count, because too many voters hold a newer one.
-
-    Devices that took it replace it by the newer one as soon as the two are compared. Nor did it
-    count before the newer one arrived: a reader would have brought it to one of these voters.
-    """
-    refused = votes.refused_by(Status.STALE)
-    return record.is_null and len(refused) >= blocking(len(target.name.voters))
 
 
 def _is_fresh(votes: Votes, target: Target) -> bool:

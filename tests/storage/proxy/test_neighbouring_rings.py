@@ -4,8 +4,9 @@ from contextlib import ExitStack, suppress
 
 import pytest
 
-from storage.model.errors import UnavailableError
+from storage.model.errors import OutcomeUnknownError, UnavailableError
 from storage.placement.voters import Way
+from storage.proxy.registers.writes import UnsettledError
 from tests.storage.memory_store import memory_store
 from tests.storage.pauses import paused
 from tests.storage.proxy.test_failed_overwrites import Subject
@@ -73,3 +74,32 @@ async def test_a_round_does_not_pass_over_what_the_previous_voters_acknowledged(
         patches.setattr(repair, "finish", fail_to_finish)
         await subject.amend()
     assert await subject.read() == NEW
+
+
+async def test_a_container_that_two_voters_lack_costs_its_objects_nothing(subject):
+    """They refuse an overwrite as if the container had been deleted."""
+    place(subject.memory, 3)
+    with subject.without(THIRD):
+        await subject.store.create_container("a", "new", {})
+        subject = Subject(subject.memory, await subject.store.container("a", "new"))
+        await subject.put(OLD)
+    place(subject.memory, 3, Way(joined=1))
+    with suppress(OutcomeUnknownError):
+        await subject.put(NEW)
+    assert await subject.read() in (OLD, NEW)
+
+
+async def test_a_write_on_two_of_the_previous_voters_does_not_count_as_refused(subject):
+    """The other two voters refuse it, because they hold newer writes that have failed."""
+    writes, errors = subject.store.records.writes, []
+    explain = writes._explain
+
+    async def note_error(*arguments):
+        errors.append(await explain(*arguments))
+        return errors[-1]
+
+    async with paused(lambda: subject.put(NEW), writes, "send"):
+        for number in (THIRD, 3):
+            await subject.fail(lambda _: subject.put(b"failed"), number)
+        writes._explain = note_error
+    assert isinstance(errors[0], UnsettledError)
