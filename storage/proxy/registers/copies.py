@@ -14,7 +14,8 @@ from collections.abc import Collection, Mapping
 
 from atoll.branch import Branch
 from storage.model.errors import UnavailableError
-from storage.model.object import ObjectRecord, Where
+from storage.model.lineage import lineage_of
+from storage.model.object import ObjectRecord, Where, outranks
 from storage.model.timestamp import ZERO
 from storage.model.versions import Sight
 from storage.proxy.agreement.ballots import Ballot, OutvotedError
@@ -108,6 +109,24 @@ def may_withdraw(
     needed = blocking(voter_count) if replaced == ZERO else majority(voter_count)
     originals = sum(copy is not None and copy.changed == replaced for copy in others)
     return max(states.values(), default=0) >= needed or originals >= blocking(voter_count)
+
+
+def may_have_counted(
+    found: Found, record: ObjectRecord, needed: int, needed_min: int | None = None
+) -> bool:
+    """Tell whether a majority may once have held a record, although some replicas hold newer ones.
+
+    "Newer" means newer than the original write. A later round may have reissued the record on a
+    minority only, after a majority had held the original. Once a majority holds newer records, this
+    does not matter any more.
+
+    Args:
+        needed_min: the size of a majority for the record's writer, if that may have been smaller.
+    """
+    written = record._replace(changed=lineage_of(record)[0])
+    others = [one for one in found.values() if one is not None and not outranks(written, one)]
+    newer = [one for one in others if outranks(one, written) and outranks(record, one)]
+    return len(others) >= (needed_min or needed) and len(newer) < needed
 
 
 def _is_intact(record: ObjectRecord | None) -> bool:

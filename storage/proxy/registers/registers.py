@@ -22,7 +22,7 @@ import trio
 
 from atoll.branch import Branch
 from storage.model.errors import MovedError, UnavailableError
-from storage.model.lineage import Fate, fate_of, lineage_of
+from storage.model.lineage import Fate, fate_of
 from storage.model.mutation import Authority, Status
 from storage.model.object import (
     FORWARDED,
@@ -40,7 +40,7 @@ from storage.proxy.agreement.commits import Votes
 from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.name import Name
 from storage.proxy.agreement.quorum import majority
-from storage.proxy.registers.copies import count_copies, may_withdraw
+from storage.proxy.registers.copies import count_copies, may_have_counted, may_withdraw
 from storage.proxy.registers.forwarding import obey
 from storage.proxy.registers.lock_conflicts import is_locked_out, overrides_locks
 from storage.proxy.registers.read_repair import (
@@ -422,11 +422,11 @@ class Registers:
                 if is_locked or (is_ahead and may_withdraw(best, found, len(name.voters))):
                     taken = {**holders, **dict.fromkeys(taken_by, record)}
                     await self._read_repair.take_back(looked, taken, ballot)
-                elif _may_have_counted(found, best, needed, self._least_majority(name, votes)):
+                elif may_have_counted(found, best, needed, self._least_majority(name, votes)):
                     raise UnavailableError("no majority takes what may have been acknowledged")
                 elif ballot is not None and record.changed == ballot.timestamp and taken_by:
                     raise OutvotedError("another record would have the timestamp of this one")
-            elif len(found) == len(name.voters) and not _may_have_counted(found, best, needed):
+            elif len(found) == len(name.voters) and not may_have_counted(found, best, needed):
                 await self._read_repair.take_back(looked, holders, ballot)
             if len(found) < len(name.voters):
                 _INCOMPLETE.reached()
@@ -495,24 +495,6 @@ def _is_overtaken(found: Found, needed: int, newer: Iterable[ObjectRecord]) -> b
         and len(held) < needed
         and any(fate_of(record.created, one, is_conditional=True) is Fate.LOST for one in newer)
     )
-
-
-def _may_have_counted(
-    found: Found, record: ObjectRecord, needed: int, needed_min: int | None = None
-) -> bool:
-    """Tell whether a majority may once have held a record, although some replicas hold newer ones.
-
-    "Newer" means newer than the original write. A later round may have reissued the record on a
-    minority only, after a majority had held the original. Once a majority holds newer records, this
-    does not matter any more.
-
-    Args:
-        needed_min: the size of a majority for the record's writer, if that may have been smaller.
-    """
-    written = record._replace(changed=lineage_of(record)[0])
-    others = [one for one in found.values() if one is not None and not outranks(written, one)]
-    newer = [one for one in others if outranks(one, written) and outranks(record, one)]
-    return len(others) >= (needed_min or needed) and len(newer) < needed
 
 
 def _created(found: Found) -> Timestamp:

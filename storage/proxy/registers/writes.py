@@ -316,7 +316,7 @@ class Writes:
         full = [one for one in votes.refused_by(Status.FULL) if one in asked]
         self._capacity.full.update(full)
         is_nowhere = votes.is_surely_nowhere(asked) or self._is_outdated(votes, target, record)
-        is_gone = len(votes.refused_by(Status.GONE)) >= blocking(len(target.container_voters))
+        is_gone = await self._is_container_gone(votes, target)
         has_new_route, sent_to = False, replace(target)
         if votes.refused_by(Status.OUTDATED) if target.route is None else is_rerouted(votes):
             try:
@@ -327,10 +327,7 @@ class Writes:
             _GONE.reached()
             if is_nowhere:
                 return ContainerMissingError("deleted meanwhile")
-            if self._placement.is_changing:  # the voters that refused may only lack the container
-                await self._withdraw_if_safe(sent_to, record, rows, votes)
-            else:
-                await self._withdraw(sent_to, record, rows, votes.accepted_by())
+            await self._withdraw(sent_to, record, rows, votes.accepted_by())
             return OutcomeUnknownError("deleted meanwhile, where most could tell")
         if len(votes.refused_by(Status.AHEAD)) >= blocking(len(target.name.voters)):
             _AHEAD.reached()
@@ -354,6 +351,21 @@ class Writes:
         if refusal is Status.FULL:
             return StoreFullError("the devices are full")
         return UnavailableError("too few devices answered")
+
+    async def _is_container_gone(self, votes: Votes, target: Target) -> bool:
+        """Tell whether a write was refused because its container is deleted.
+
+        Half of the voters are no proof. They may only lack a container that was created on the
+        other half, which was a majority before a voter joined.
+        """
+        refused, count = len(votes.refused_by(Status.GONE)), len(target.container_voters)
+        if not blocking(count) <= refused < majority(count):
+            return refused >= majority(count)
+        try:
+            found = await self._containers.newest(target.container_hash)
+        except StoreError:
+            return False
+        return found is None or not found.alive or found.id != target.container.id
 
     def _is_outdated(self, votes: Votes, target: Target, record: ObjectRecord) -> bool:
         """Tell whether a null version can never count, because too many voters hold a newer one.

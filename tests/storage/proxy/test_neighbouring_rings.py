@@ -4,13 +4,13 @@ from contextlib import ExitStack, suppress
 
 import pytest
 
-from storage.model.errors import OutcomeUnknownError, UnavailableError
+from storage.model.errors import ContainerMissingError, OutcomeUnknownError, UnavailableError
 from storage.placement.voters import Way
 from storage.proxy.registers.writes import UnsettledError
 from tests.storage.memory_store import memory_store
 from tests.storage.pauses import paused
 from tests.storage.proxy.test_failed_overwrites import Subject
-from tests.storage.proxy.test_withdrawals import NEW, OLD, write_ahead
+from tests.storage.proxy.test_withdrawals import NEW, OLD, count_records, write_ahead
 from tests.storage.replicator.test_reclaim_age import place
 
 THIRD = 2
@@ -103,3 +103,32 @@ async def test_a_write_on_two_of_the_previous_voters_does_not_count_as_refused(s
             await subject.fail(lambda _: subject.put(b"failed"), number)
         writes._explain = note_error
     assert isinstance(errors[0], UnsettledError)
+
+
+async def test_a_write_to_a_container_that_was_really_deleted_is_withdrawn(subject):
+    await subject.store.create_container("a", "new", {})
+    subject = Subject(subject.memory, await subject.store.container("a", "new"))
+    place(subject.memory, 3)
+    with subject.without(THIRD):
+        await subject.store.delete_container("a", "new")
+    place(subject.memory, 3, Way(joined=1))
+    with pytest.raises((OutcomeUnknownError, ContainerMissingError)):
+        await subject.put(NEW)
+    assert await count_records(subject) == 0
+
+
+async def test_a_cancelled_ring_change_does_not_make_a_new_container_a_deleted_one(subject):
+    place(subject.memory, 3)
+    with subject.without(THIRD):
+        await subject.store.create_container("a", "new", {})
+        subject = Subject(subject.memory, await subject.store.container("a", "new"))
+        await subject.put(OLD)
+    place(subject.memory, 3, Way(joined=1))
+
+    async def overwrite():
+        with suppress(OutcomeUnknownError):
+            await subject.put(NEW)
+
+    async with paused(overwrite, subject.store.records.writes, "_explain"):
+        place(subject.memory, 3)
+    assert await subject.read() in (OLD, NEW)
