@@ -4,7 +4,7 @@ from contextlib import ExitStack, suppress
 
 import pytest
 
-from storage.model.errors import ContainerMissingError, OutcomeUnknownError, UnavailableError
+from storage.model.errors import OutcomeUnknownError, UnavailableError
 from storage.placement.voters import Way
 from storage.proxy.registers.writes import UnsettledError
 from tests.storage.memory_store import memory_store
@@ -108,12 +108,16 @@ async def test_a_write_on_two_of_the_previous_voters_does_not_count_as_refused(s
 async def test_a_write_to_a_container_that_was_really_deleted_is_withdrawn(subject):
     await subject.store.create_container("a", "new", {})
     subject = Subject(subject.memory, await subject.store.container("a", "new"))
-    place(subject.memory, 3)
-    with subject.without(THIRD):
-        await subject.store.delete_container("a", "new")
-    place(subject.memory, 3, Way(joined=1))
-    with pytest.raises((OutcomeUnknownError, ContainerMissingError)):
-        await subject.put(NEW)
+
+    async def put():
+        with pytest.raises(OutcomeUnknownError, match="deleted meanwhile"):
+            await subject.put(NEW)
+
+    async with paused(put, subject.store.records.writes, "send"):
+        place(subject.memory, 3)
+        with subject.without(THIRD):
+            await subject.store.delete_container("a", "new")
+        place(subject.memory, 3, Way(joined=1))
     assert await count_records(subject) == 0
 
 
