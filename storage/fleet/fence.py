@@ -81,8 +81,8 @@ def next_rings(file: RingsFile, since: int, *, is_late: bool) -> RingsFile | Non
             end.
         is_late: whether some node still uses older rings than the newest.
     """
-    # The last two may wait for old records that only the policy move behind this fence deletes.
-    if file.stage not in (Stage.REST, Stage.PROVING, Stage.EMPTYING):
+    # The last three may wait for old records that only the policy move behind this fence deletes.
+    if file.stage not in (Stage.REST, Stage.PROVING, Stage.SEALED, Stage.EMPTYING):
         return None  # each step of the running change issues new rings anyway
     if file.epoch <= since:
         return replace(file, epoch=file.epoch + 1)

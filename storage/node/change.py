@@ -11,7 +11,8 @@ FENCED    the same                              a majority now refuses such requ
 PROVING   the same                              every newcomer was compared again since then and
                                                 lacks nothing: it has all acknowledged writes
 LEAVING   one leaver fewer                      as JOINING; skipped for the last leaver
-SEALED    the same                              as FENCED; the next newcomer then joins
+SEALED    the same                              as FENCED; with an even number of voters, also as
+                                                FILLING; the next newcomer then joins
 EMPTYING  the new ones                          devices that leave have handed on what they held,
                                                 or are gone
 REST      the same
@@ -100,13 +101,14 @@ def next_step(
         return Step()  # newer rings arrived while the caller fetched the reports
     if placement.joining.intersection(gone) and (back := step_back(file)):
         return Step(back)  # a dead newcomer must not count towards the size of majorities
-    if file.stage in _BEFORE_PROOF and (dead := placement.arriving.intersection(gone)):
+    refills = file.stage is Stage.SEALED and _awaits_newcomer_with_even_voters(placement)
+    if (refills or file.stage in _BEFORE_PROOF) and (dead := placement.arriving.intersection(gone)):
         return Step(waiting=f"device {min(dead)} is silent, and {REPLACEMENT_ADVICE}")
     waiting = find_late(rings, placement, nodes)
     if waiting:
         return Step(waiting=waiting)
     owners = owners_of(rings)
-    if file.stage in (Stage.FILLING, Stage.PROVING):
+    if refills or file.stage in (Stage.FILLING, Stage.PROVING):
         waiting = _find_incomplete(placement.arriving, file.epoch, owners, nodes)
     elif file.stage is Stage.EMPTYING:
         waiting = _find_unreturned(rings, owners, nodes, gone)
@@ -119,6 +121,19 @@ def next_step(
         return Step(waiting=waiting)
     after = _advance(file, placement.way, swaps=not find_older(nodes))
     return Step(_without_leavers(rings, after) if is_cancelled(file) else after)
+
+
+def _awaits_newcomer_with_even_voters(placement: Placement) -> bool:
+    """Tell whether a newcomer has yet to join a partition that has an even number of voters.
+
+    If a voter has just left, an acknowledged write may be on only half of them. The other half and
+    the newcomer would be a majority without it, so the newcomer must copy it before it joins.
+    """
+    return any(
+        newcomers and len(voters) % 2 == 0
+        for tables in zip(placement.voters_of_all(), placement.newcomers_of_all(), strict=True)
+        for voters, newcomers in set(zip(*tables, strict=True))
+    )
 
 
 def step_back(file: RingsFile) -> RingsFile | None:

@@ -2,6 +2,8 @@
 
 import random
 from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
 from itertools import combinations
 
 import pytest
@@ -9,10 +11,11 @@ import pytest
 from ring.builder import Builder
 from storage.model.sums import RANGES
 from storage.node.change import NodeFacts, next_step
+from storage.node.planning import plan_change
 from storage.placement.rings import Rings, open_rings
 from storage.placement.rings_file import Stage
 from storage.proxy.agreement.quorum import majority
-from tests.storage.fleet.fleet_samples import POWER, add, address, begin, first_rings
+from tests.storage.fleet.fleet_samples import CLUSTER_ID, POWER, add, address, begin, first_rings
 
 DEVICES = 8
 STEPS_MAX = 400
@@ -153,3 +156,29 @@ def test_a_device_leaves_when_it_has_handed_on_what_it_held() -> None:
     after = next_step(rings, placement, standing(rings, held, 4)).next
     assert after is not None
     assert 1 not in open_rings(after, "test").devices
+
+
+@pytest.mark.parametrize(("devices", "copies"), [(1, 3), (2, 2), (2, 3), (3, 3), (4, 4)])
+def test_every_majority_finds_every_acknowledged_write(devices, copies):
+    """Three nodes join at once. Each write reaches a bare majority, and only newcomers copy it."""
+    rings = begin(first_rings(devices, copies), lambda builder: add(builder, devices))
+    for device in (devices + 1, devices + 2):
+        plan = plan_change(rings, CLUSTER_ID, partial(add, device=device), 0, supersedes=True)
+        rings = open_rings(plan.file, "test")
+    writes = set()  # the range of each, and the devices that hold it
+    while rings.file.stage is not Stage.REST:
+        placement, nodes = rings.placement(), standing(rings, {}, devices + 3)
+        voters, arrivals = placement.voters_of_objects(0), placement.arrivals_of_objects(0)
+        for at, holders in writes:
+            readers = majorities(voters[at])
+            assert all(holders & some for some in readers), (rings.file.stage, voters[at])
+        idle = {name: replace(facts, complete={}) for name, facts in nodes.items()}
+        if next_step(rings, placement, idle).next is None:  # this step waits for a comparison
+            writes = {(at, holders.union(arrivals[at])) for at, holders in writes}
+        for at in range(0, RANGES, RANGES >> POWER):
+            writes |= {(at, some) for some in majorities(voters[at])}
+        rings = open_rings(next_step(rings, placement, nodes).next, "test")
+
+
+def majorities(voters):
+    return [frozenset(some) for some in combinations(voters, majority(len(voters)))]
