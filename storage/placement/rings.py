@@ -163,6 +163,7 @@ class Rings:
         accounts, containers = rings[ACCOUNTS], rings[CONTAINERS]
         placement = Placement(accounts, containers, objects, self.policies, coming, way)
         placement.epoch = self.file.epoch
+        placement.is_emptying = self.file.stage is Stage.EMPTYING
         return placement
 
 

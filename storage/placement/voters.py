@@ -67,6 +67,8 @@ class Placement:
     Attributes:
         known: all storage policies.
         is_changing: whether another placement is coming.
+        is_emptying: whether this is the last step of a change, in which former voters hand on
+            their data.
         epoch: the epoch of the rings that it was made from.
     """
 
@@ -81,6 +83,7 @@ class Placement:
     ) -> None:
         self.known = policies or first_policies(())
         self.is_changing = coming is not None
+        self.is_emptying = False
         self.epoch = 0
         self._accounts = _Voters(accounts)
         self._containers = _Voters(containers)
@@ -104,6 +107,7 @@ class Placement:
         """Take over the contents of another placement, made from newer versions of the rings."""
         self.known = other.known
         self.is_changing = other.is_changing
+        self.is_emptying = other.is_emptying
         self.epoch = other.epoch
         self._accounts = other._accounts
         self._containers = other._containers
@@ -127,12 +131,14 @@ class Placement:
         """
         return self._objects[policy].of(name_hash)
 
-    def has_extra_voter(self, policy: int, name_hash: bytes, voters: Sequence[int]) -> bool:
-        """Return whether a ring change has given an object these voters, and others may have fewer.
+    def has_stable_voters(self, policy: int, name_hash: bytes, voters: Sequence[int]) -> bool:
+        """Return whether these are an object's voters, and no ring change is running.
 
-        A node whose rings are one step away may then lack one of them, and need a smaller majority.
+        Nodes do not take the steps of a change at the same moment, so another node may then have
+        one voter more or fewer. Half of these voters can be a majority for that node.
         """
-        return len(voters) > self._objects[policy].count_min(name_hash)
+        is_at_rest = not (self.is_changing or self.is_emptying)
+        return is_at_rest and set(voters) == set(self.object(policy, name_hash))
 
     @property
     def policies(self) -> tuple[int, ...]:
@@ -406,11 +412,6 @@ class _Voters:
             if self._ring.power <= _CACHED_POWER_MAX:
                 self._known[leading] = voters
         return voters
-
-    def count_min(self, name_hash: bytes) -> int:
-        """Return the number of voters before a change or after it, whichever is smaller."""
-        count = len(_voters_in(self._ring, self._count, self._ring.partition(name_hash)))
-        return count if self._coming is None else min(count, self._coming.count_min(name_hash))
 
     def _of_partitions(self) -> list[tuple[int, ...]]:
         ours = _table(self._ring, self._count)

@@ -121,7 +121,7 @@ def may_have_counted(
     does not matter any more.
 
     Args:
-        needed_min: the size of a majority for the record's writer, if that may have been smaller.
+        needed_min: how many of these voters its writer needed, if that may have been fewer.
     """
     written = record._replace(changed=lineage_of(record)[0])
     others = [one for one in found.values() if one is not None and not outranks(written, one)]

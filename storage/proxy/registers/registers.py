@@ -39,7 +39,7 @@ from storage.proxy.agreement.batching import Batching
 from storage.proxy.agreement.commits import Votes
 from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.name import Name
-from storage.proxy.agreement.quorum import majority
+from storage.proxy.agreement.quorum import blocking, majority
 from storage.proxy.registers.copies import count_copies, may_have_counted, may_withdraw
 from storage.proxy.registers.forwarding import obey
 from storage.proxy.registers.lock_conflicts import is_locked_out, overrides_locks
@@ -422,7 +422,8 @@ class Registers:
                 if is_locked or (is_ahead and may_withdraw(best, found, len(name.voters))):
                     taken = {**holders, **dict.fromkeys(taken_by, record)}
                     await self._read_repair.take_back(looked, taken, ballot)
-                elif may_have_counted(found, best, needed, self._least_majority(name, votes)):
+                elif may_have_counted(found, best, needed, blocking(len(name.voters))):
+                    # Half of the voters may have been a majority in a step of a ring change.
                     raise UnavailableError("no majority takes what may have been acknowledged")
                 elif ballot is not None and record.changed == ballot.timestamp and taken_by:
                     raise OutvotedError("another record would have the timestamp of this one")
@@ -435,16 +436,6 @@ class Registers:
         if sum(one is None for one in found.values()) < needed:
             raise UnavailableError("no record is at a majority")
         return None
-
-    def _least_majority(self, name: Name, votes: Votes) -> int:
-        """Return how few voters may have acknowledged a record that a repair could not complete.
-
-        A node whose rings are one step away may have needed fewer. That is ignored if a
-        lock refuses the record, because the repair would otherwise never end.
-        """
-        has_extra = self._placement.has_extra_voter(name.policy, name.hash, name.voters)
-        is_locked = bool(votes.refused_by(Status.LOCKED))
-        return majority(len(name.voters) - (has_extra and not is_locked))
 
     async def _finish(
         self, looked: Looked, found: Found, record: ObjectRecord, ballot: Ballot | None

@@ -372,11 +372,11 @@ class Writes:
 
         Devices that took it replace it by the newer one as soon as the two are compared. Nor did it
         count before the newer one arrived: a reader would have brought it to one of these voters.
-        With an extra voter, that is true only if they are a majority.
+        During a ring change, that is true only if they are a majority.
         """
         name, refused = target.name, votes.refused_by(Status.STALE)
-        has_extra = self._placement.has_extra_voter(name.policy, name.hash, name.voters)
-        needed = majority(len(name.voters)) if has_extra else blocking(len(name.voters))
+        is_stable = self._placement.has_stable_voters(name.policy, name.hash, name.voters)
+        needed = blocking(len(name.voters)) if is_stable else majority(len(name.voters))
         return record.is_null and len(refused) >= needed
 
     async def _reroute(self, target: Target, votes: Votes) -> bool:
@@ -439,8 +439,8 @@ class Writes:
         replaced = [votes.answers[number][0].detail for number in numbers if number in name.voters]
         found = await read_versions(self._voters, name, record, name.voters)
         # Half of the voters may be a majority for a node with other rings, which relies on it.
-        is_changing = self._placement.has_extra_voter(name.policy, name.hash, name.voters)
-        newest = None if is_changing else max(replaced, default=ZERO)
+        is_stable = self._placement.has_stable_voters(name.policy, name.hash, name.voters)
+        newest = max(replaced, default=ZERO) if is_stable else None
         if may_withdraw(record, found, len(name.voters), newest):
             await self._withdraw(target, record, rows, numbers)
 
@@ -468,13 +468,13 @@ class Writes:
 def _is_fresh(votes: Votes, target: Target) -> bool:
     """Tell whether a write's timestamp is above everything that was acknowledged before it began.
 
-    The writer may not have read anything, and its clock may be behind. But a majority holds
-    whatever was acknowledged. So nothing newer was acknowledged if enough voters took the write, or
-    refused it only because of a promise.
+    The writer may not have read anything, and its clock may be behind. But at least half of the
+    voters hold whatever was acknowledged, even after a step of a ring change. So nothing newer was
+    acknowledged if a majority took the write, or refused it only because of a promise.
     """
     took = votes.taken_by(votes.answers)
     older = {*took, *votes.refused_by(Status.PROMISED)}
-    return len(older.intersection(target.name.voters)) >= blocking(len(target.name.voters))
+    return len(older.intersection(target.name.voters)) >= majority(len(target.name.voters))
 
 
 _JUDGED = (

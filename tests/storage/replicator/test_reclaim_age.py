@@ -29,14 +29,14 @@ FOURTH = 3
 NOTHING = {"objects": [], "rows": [], "versions": [], "containers": []}
 
 
-def place(env, voters, way=None, power=4):
-    """Use this many devices; with a way, the others are being added."""
+def place(env, voters, way=None, power=4, *, final=4):
+    """Use this many devices; with a way, others are being added, up to the final number."""
 
     def placement(count, *change):
         ring, objects = build_ring(count, count), build_ring(count, count, power)
         return Placement(ring, ring, {0: objects}, env.placement.known, *change)
 
-    env.placement.adopt(placement(voters, *(() if way is None else (placement(4), way))))
+    env.placement.adopt(placement(voters, *(() if way is None else (placement(final), way))))
 
 
 async def create(env):
