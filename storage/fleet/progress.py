@@ -36,7 +36,7 @@ _ACTIVITIES: Final = {
     "fenced": "putting the new copies into use",
     "proving": "verifying the new copies",
     "leaving": "retiring the old copies",
-    "sealed": "retiring the old copies",
+    "sealed": "checking the remaining copies",
     "emptying": "clearing the old locations",
 }
 
