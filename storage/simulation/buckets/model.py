@@ -111,9 +111,24 @@ class Bucket:
 
     def exceeds_quota(self) -> bool:
         """Return whether what it certainly holds exceeds a quota."""
-        contents = [history.certain() for history in self.objects.values()]
-        sizes = [len(content.data) for content in contents if content]
+        sizes = [
+            0 if _may_be_refunded(history, content) else len(content.data)
+            for history in self.objects.values()
+            if (content := history.certain())
+        ]
         return len(sizes) > self.objects_max or sum(sizes) > self.size_bytes_max
+
+
+def _may_be_refunded(history: History[Content], content: Content) -> bool:
+    """Return whether a late completion may have brought back a deleted or replaced object.
+
+    Its parts then count no bytes, which is a known limit of quotas.
+    """
+    own = [write for write in history.writes if write.value == content]
+    is_pending = any(write.acknowledged == inf for write in own)
+    began = min(write.started for write in own)
+    was_replaced = any(one.value != content and one.acknowledged > began for one in history.writes)
+    return content.has_parts and is_pending and was_replaced
 
 
 def _counted(
