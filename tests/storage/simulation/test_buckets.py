@@ -36,18 +36,19 @@ def written(history, value, started, acknowledged, **options):
     history.start(value, started, **options).acknowledged = acknowledged
 
 
+@pytest.mark.parametrize("needs", [(), (Need(PART, "p", ""),)], ids=["plain", "multipart"])
 @pytest.mark.parametrize("was_deleted", [False, True])
 @pytest.mark.parametrize("is_pending", [False, True])
 def test_only_an_object_that_a_late_completion_brought_back_may_exceed_the_quota(
-    was_deleted, is_pending
+    needs, was_deleted, is_pending
 ):
-    bucket, content = Bucket("a", "b", size_bytes_max=2), Content(b"abc", (Need(PART, "p", ""),))
+    bucket, content = Bucket("a", "b", size_bytes_max=2), Content(b"abc", needs)
     history = bucket.objects["k", ""]
     written(history, content, 1, inf if is_pending else 2)
     if was_deleted:
         written(history, None, 3, 4)
     written(history, content, 5, 6)
-    assert bucket.exceeds_quota() != (was_deleted and is_pending)
+    assert bucket.exceeds_quota() != bool(needs and was_deleted and is_pending)
 
 
 def test_a_write_rules_out_only_those_that_ended_before_it_began():
