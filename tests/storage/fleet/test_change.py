@@ -182,3 +182,14 @@ def test_every_majority_finds_every_acknowledged_write(devices, copies):
 
 def majorities(voters):
     return [frozenset(some) for some in combinations(voters, majority(len(voters)))]
+
+
+def test_voters_are_stable_only_when_no_step_of_a_change_is_running():
+    rings, name_hash = begin(first_rings(2, 2), lambda builder: add(builder, 2)), bytes(16)
+    while rings is not None:
+        placement = rings.placement()
+        is_stable = placement.has_stable_voters(0, name_hash, placement.object(0, name_hash))
+        assert is_stable == (rings.file.stage is Stage.REST)
+        after = next_step(rings, placement, standing(rings, {}, 3)).next
+        rings = after and open_rings(after, "test")
+    assert is_stable
