@@ -14,7 +14,7 @@ from storage.fleet.change_watch import LOOK_INTERVAL_S, Tell
 from storage.fleet.devices import Change, QueueableChange
 from storage.fleet.progress import step_text
 from storage.model.features import CHANGE_QUEUE
-from storage.node.change import cancel, find_late, is_follow_up, step_back
+from storage.node.change import cancel, find_late, is_follow_up, needs_fence, step_back
 from storage.node.decisions import Decisions
 from storage.node.planning import keep_numbers, remove_devices
 from storage.node.report import ask_nodes, ask_supervisor, devices_up, facts_of_all
@@ -48,7 +48,8 @@ async def plan_removal(
         reports = await ask_nodes(node.identity, rings, node.peers, ask)
         dead = rings.devices.keys() - devices_up(reports.values())
         stage, waiting = rings.file.stage, ""
-        may_queue = node.features.is_active(CHANGE_QUEUE) and dead.isdisjoint(numbers)
+        is_upgraded = node.features.is_active(CHANGE_QUEUE)
+        may_queue = is_upgraded and dead.isdisjoint(numbers)
         if may_queue and (rings.file.queue or stage is not Stage.FILLING):
             title = f"drain {', '.join(f'device {number}' for number in numbers)}"
             request = ChangeRequest(title=title, removed=tuple(numbers))
@@ -56,6 +57,9 @@ async def plan_removal(
         # Two changes of live devices must not move fragments at the same time.
         if stage is Stage.FILLING or (stage is Stage.EMPTYING and dead.issuperset(numbers)):
             waiting = find_late(rings, node.placement, facts_of_all(reports))
+            # The fence would outdate this plan. A leader of an older release never issues it.
+            if not waiting and is_upgraded and needs_fence(rings.file, node.placement):
+                waiting = "waiting for the nodes to refuse requests from before this step"
         elif stage is not Stage.REST:
             waiting = f"waiting for the running change, which is {step_text(stage.name.lower())}"
         if is_preview or not waiting:

@@ -11,8 +11,8 @@ FENCED    the same                              a majority now refuses such requ
 PROVING   the same                              every newcomer was compared again since then and
                                                 lacks nothing: it has all acknowledged writes
 LEAVING   one leaver fewer                      as JOINING; skipped for the last leaver
-SEALED    the same                              as FENCED; with an even number of voters, also as
-                                                FILLING; the next newcomer then joins
+SEALED    the same                              as FENCED; with an even number of voters, the next
+                                                newcomer was also compared again; it then joins
 EMPTYING  the new ones                          devices that leave have handed on what they held,
                                                 or are gone
 REST      the same
@@ -21,7 +21,8 @@ REST      the same
 Only one voter of a partition changes at a time, so majorities of two neighbouring stages always
 overlap. Majorities of stages further apart may not. So the next step is taken only when a majority
 of the voters of every partition, and every reachable node, has left the step before the last. An
-unreachable node learns that it is behind when its first request is refused.
+unreachable node learns that it is behind when its first request is refused. With an even number of
+voters, LEAVING and EMPTYING are issued twice, the second time as a fence (`needs_fence`).
 
 Until its first proof has ended, a change can return to FILLING. There it can be cancelled, or
 superseded by another (`storage.node.planning`). docs/design/consistency.md has the argument.
@@ -107,6 +108,8 @@ def next_step(
     waiting = find_late(rings, placement, nodes)
     if waiting:
         return Step(waiting=waiting)
+    if needs_fence(file, placement):
+        return Step(replace(file, epoch=file.epoch + 1, floor=file.epoch))
     owners = owners_of(rings)
     if refills or file.stage in (Stage.FILLING, Stage.PROVING):
         waiting = _find_incomplete(placement.arriving, file.epoch, owners, nodes)
@@ -121,6 +124,20 @@ def next_step(
         return Step(waiting=waiting)
     after = _advance(file, placement.way, swaps=not find_older(nodes))
     return Step(_without_leavers(rings, after) if is_cancelled(file) else after)
+
+
+def needs_fence(file: RingsFile, placement: Placement) -> bool:
+    """Tell whether requests that still count the last leaver must be refused before the next step.
+
+    Such a request can write to only half of an even number of voters, so it must not succeed after
+    the next newcomer's comparison, in this change or the following one. A stage's first rings keep
+    an earlier floor, so a floor just below the epoch means that the fence has been issued.
+    """
+    return (
+        file.stage in (Stage.LEAVING, Stage.EMPTYING)
+        and file.floor < file.epoch - 1
+        and any(len(some) % 2 == 0 for table in placement.voters_of_all() for some in set(table))
+    )
 
 
 def _awaits_newcomer_with_even_voters(placement: Placement) -> bool:

@@ -4,7 +4,7 @@ import random
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
-from itertools import combinations
+from itertools import combinations, product
 
 import pytest
 
@@ -158,16 +158,30 @@ def test_a_device_leaves_when_it_has_handed_on_what_it_held() -> None:
     assert 1 not in open_rings(after, "test").devices
 
 
+@pytest.mark.parametrize("is_queued", [False, True])
 @pytest.mark.parametrize(("devices", "copies"), [(1, 3), (2, 2), (2, 3), (3, 3), (4, 4)])
-def test_every_majority_finds_every_acknowledged_write(devices, copies):
-    """Three nodes join at once. Each write reaches a bare majority, and only newcomers copy it."""
+def test_every_majority_finds_every_acknowledged_write(devices, copies, is_queued):
+    """Three nodes join. Each write reaches a bare majority, and only newcomers copy it.
+
+    A node that the leader cannot reach writes with old rings until a step has fenced them off.
+    """
+
+    def with_next_node(rings):
+        edit, now_hours = partial(add, device=waiting.pop(0)), 100 * is_queued * rings.file.epoch
+        plan = plan_change(rings, CLUSTER_ID, edit, now_hours, supersedes=True)
+        return open_rings(plan.file, "test")
+
     rings = begin(first_rings(devices, copies), lambda builder: add(builder, devices))
-    for device in (devices + 1, devices + 2):
-        plan = plan_change(rings, CLUSTER_ID, partial(add, device=device), 0, supersedes=True)
-        rings = open_rings(plan.file, "test")
+    waiting = [devices + 1, devices + 2]
+    while waiting and not is_queued:
+        rings = with_next_node(rings)
     writes = set()  # the range of each, and the devices that hold it
-    while rings.file.stage is not Stage.REST:
-        placement, nodes = rings.placement(), standing(rings, {}, devices + 3)
+    usable = {}  # by epoch, the voters with which a write can still be acknowledged
+    while waiting or rings.file.stage is not Stage.REST:
+        if rings.file.stage is Stage.REST:  # a queued change does not wait for REST's fence
+            rings = with_next_node(rings)
+        placement = rings.placement()
+        nodes = standing(rings, {}, devices + 3)
         voters, arrivals = placement.voters_of_objects(0), placement.arrivals_of_objects(0)
         for at, holders in writes:
             readers = majorities(voters[at])
@@ -175,8 +189,10 @@ def test_every_majority_finds_every_acknowledged_write(devices, copies):
         idle = {name: replace(facts, complete={}) for name, facts in nodes.items()}
         if next_step(rings, placement, idle).next is None:  # this step waits for a comparison
             writes = {(at, holders.union(arrivals[at])) for at, holders in writes}
-        for at in range(0, RANGES, RANGES >> POWER):
-            writes |= {(at, some) for some in majorities(voters[at])}
+        usable[rings.file.epoch] = voters
+        for at, table in product(range(0, RANGES, RANGES >> POWER), usable.values()):
+            writes |= {(at, some) for some in majorities(table[at])}
+        usable = {epoch: table for epoch, table in usable.items() if epoch >= rings.file.floor}
         rings = open_rings(next_step(rings, placement, nodes).next, "test")
 
 
