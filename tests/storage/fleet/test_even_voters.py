@@ -53,7 +53,9 @@ def test_the_fence_does_not_outdate_the_plan_to_remove_a_dead_device(monkeypatch
         await take(self, file)
 
     async def remove(running):
-        change = await plan_removal(running, [0], lambda _: None)
+        messages = []
+        change = await plan_removal(running, [0], messages.append)
+        assert "waiting for the nodes to refuse requests from before this step" in messages
         await trio.sleep(5)  # the command previews the change
         await change.begin()
 
