@@ -109,10 +109,10 @@ class Publisher:
                 except OSError:  # a dead process's gauges use the space, and would look current
                     path.unlink(missing_ok=True)
                     _create(path)
-        os.environ["PROMETHEUS_MULTIPROC_DIR"] = str(folder)
         from prometheus_client.values import MultiProcessValue
 
         self._metrics = metrics
+        self._folder = folder
         self._make: Any = MultiProcessValue(lambda: process)  # type: ignore[no-untyped-call]
         self._values: dict[tuple[str, str, Labels, str], tuple[Any, float]] = {}
 
@@ -150,6 +150,9 @@ class Publisher:
         if known is None:
             family = metric.name.removesuffix("_total")
             mode = "sum" if metric.kind == "gauge" else ""
+            # The library reads this when it first uses a file, and one process can have several
+            # publishers, each with its own folder.
+            os.environ["PROMETHEUS_MULTIPROC_DIR"] = str(self._folder)
             cell = self._make(
                 metric.kind, family, name, label_names, labels, metric.help, multiprocess_mode=mode
             )

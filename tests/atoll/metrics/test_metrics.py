@@ -4,7 +4,7 @@ import errno
 import itertools
 import os
 from collections.abc import Callable, Iterator
-from contextlib import nullcontext
+from contextlib import closing, nullcontext
 from pathlib import Path
 from unittest.mock import Mock, patch
 
@@ -48,6 +48,20 @@ def lines_of(folder: Path) -> list[str]:
 
 
 Make = Callable[[str], tuple[Metrics, Publisher]]
+
+
+def test_publishers_of_one_process_keep_their_folders(publish: Make, tmp_path: Path) -> None:
+    # With `atoll up --nodes`, a node's process is both a role and the supervisor of its own roles.
+    metrics, publisher = publish("node-1")
+    inner_metrics, inner_folder = Metrics(), tmp_path / "node-1"
+    clear(inner_folder)
+    with closing(Publisher(inner_metrics, inner_folder, "supervisor")) as inner:
+        metrics.gauge(OPEN)[()] = 1
+        inner_metrics.gauge(OPEN)[()] = 2
+        publisher.publish()
+        inner.publish()
+    assert lines_of(tmp_path) == ["atoll_x_open 1.0"]
+    assert lines_of(inner_folder) == ["atoll_x_open 2.0"]
 
 
 def test_processes_are_summed(publish: Make, tmp_path: Path) -> None:
