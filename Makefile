@@ -27,7 +27,7 @@ help:
 	@echo "make setup    only prepare this host for servers; see atoll setup"
 	@echo "make down     stop it"
 	@echo "make status   show its processes"
-	@echo "make compile  have the data path as machine code, for up to a third less CPU time; takes minutes"
+	@echo "make compile  have the data path as machine code, which needs less CPU time; takes minutes"
 	@echo "make wheel    a wheel in dist/, with that machine code"
 	@echo "make image    a container image of the store and its console, localhost/atoll"
 	@echo "make check    lint, and the quick tests of changed packages; under 2 minutes"
