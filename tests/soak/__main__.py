@@ -74,6 +74,9 @@ def run(soak: Soak, names: list[str], duration_s: float) -> None:
                     EVENTS[name](soak)
                     soak.expect_health(health.HEALTHY)
                 time.sleep(REST_S)
+                with monitor.phase("latency"):
+                    soak.measure_latency()
+                time.sleep(REST_S)  # so that the next fault meets clients at full load
         with monitor.phase("verify"):
             soak.verify()
         is_first = False

@@ -27,7 +27,7 @@ TOLERANCES = {
     "memory": Tolerance("MiB", 48, 0.2),
     "descriptors": Tolerance("open", 30, 0.2),
     "space": Tolerance("% full", 3, 0, FULL_SPAN_S),
-    "latency": Tolerance("ms at the initial CPU speed", 5, 1, FULL_SPAN_S),
+    "latency": Tolerance("ms at the initial CPU speed", 1, 1, FULL_SPAN_S),
 }
 
 

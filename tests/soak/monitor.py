@@ -29,7 +29,7 @@ class Monitor:
         logged: how often the current release logged each event.
         overruns: exceeded time limits and growing latencies; they fail the run at its end.
         pulled: the folder of the disk that is being replaced, if any.
-        is_steady: whether the disks are filled, and no event distorts their usage or the latency.
+        is_steady: whether the disks are filled, and no event distorts their usage.
     """
 
     def __init__(self) -> None:
@@ -39,6 +39,7 @@ class Monitor:
         self.overruns: list[str] = []
         self.is_steady = False
         self.pulled = ""
+        self._is_judging_latency = False
         self._start_s = time.monotonic()
         self._offsets: Counter[RunningCloud] = Counter()
 
@@ -59,6 +60,13 @@ class Monitor:
         yield
         if (duration_s := self.now_s() - start_s) > limit_s:
             self.add_overrun(f"{name} took {duration_s:.0f} s, more than {limit_s} s")
+
+    @contextmanager
+    def judging_latency(self) -> Iterator[None]:
+        """Check the requests that are timed in this block for growing latency."""
+        self._is_judging_latency = True
+        yield
+        self._is_judging_latency = False
 
     def add_overrun(self, message: str) -> None:
         self.overruns.append(message)
@@ -96,16 +104,11 @@ class Monitor:
                 self.add_overrun(f"{subject}: {values} {tolerance.unit}")  # it harms no other check
 
     def timed(self, name: str, action: Callable, *arguments: object) -> None:
-        """Record a request's latency, and judge it if the request ran between two events.
-
-        During an event it mostly shows how much of the shared CPU that event takes, so that some
-        orders of the events would look like growth.
-        """
-        start_s, was_steady = self.now_s(), self.is_steady
+        start_s = self.now_s()
         action(*arguments)
         latency_ms = 1000 * (self.now_s() - start_s)
         self.record("requests", name, latency_ms)
-        if was_steady and self.is_steady:
+        if self._is_judging_latency:
             self.record("latency", name, latency_ms / self._slowdown())
 
     def measure_speed(self) -> None:

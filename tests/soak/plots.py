@@ -13,6 +13,7 @@ PANELS = {
     "disks": "% full",
     "space": "% full, between events",
     "machine": "CPU time, ms",
+    "latency": "latency without load, ms",
     "requests": "latency, ms",
 }
 _PER_PROCESS = ("memory", "descriptors")
@@ -36,8 +37,11 @@ def draw(monitor: Monitor, title: str, path: Path) -> None:
             axes.axvline(start_s / 60, color="0.85", linewidth=0.6, zorder=0)
         axes.set_ylabel(PANELS[kind])
         axes.legend(lines.values(), lines, loc="upper left", bbox_to_anchor=(1, 1), frameon=False)
-    starts, names = zip(*((at_s / 60, name) for at_s, name in monitor.phases), strict=True)
+    # A latency measurement is so short that its label would cover the next one.
+    labels = [(at_s / 60, name) for at_s, name in monitor.phases if name != "latency"]
+    starts, names = zip(*labels, strict=True)
     panels["health"].secondary_xaxis("top").set_ticks(starts, names, rotation=90, fontsize=7)
     panels["health"].set_yticks((0, 1, 3), ("OK", "WARNING", "CRITICAL"))
+    panels["latency"].set(yscale="log")
     panels["requests"].set(yscale="log", xlabel="minutes")
     figure.savefig(path)

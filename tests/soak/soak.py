@@ -3,6 +3,7 @@
 import json
 import random
 import time
+from collections.abc import Callable
 from contextlib import closing
 from dataclasses import replace
 from functools import partial
@@ -26,6 +27,7 @@ from tests.soak.volumes import VOLUME_SIZE, Guest
 
 PERCENT_FULL_MIN, PERCENT_FULL_MAX = 70, 85
 HEALTH_DEADLINE_S = 240
+LATENCY_SAMPLES = 40
 OFFSITE = "offsite"
 
 
@@ -46,6 +48,7 @@ class Soak:
         self.guests: list[Guest] = []
         self._folder, self._seed = folder, seed
         self._has_compacted = self._has_fallen_behind = False
+        self._timed_steps: list[Callable[[], None]] = []
 
     def start(self) -> None:
         """Fill a cluster of the previous release, and start the clients."""
@@ -65,7 +68,7 @@ class Soak:
         self.tasks.start("client ballast", self._ballast.step, 1)
         retry(partial(self._client.s3, "PUT", "probe", statuses=(200, 409)))
         probe = partial(self._probe, cluster.client(), Blob("probe/object", 20_000))
-        self.tasks.start("client probe", probe, 1)
+        self.start_timed_client("probe", probe, 1)
 
     def upgrade(self) -> None:
         """Restart node after node, without waiting for repair: majorities must suffice."""
@@ -106,6 +109,22 @@ class Soak:
         with self.tasks.paused("client"):  # beside them, this takes longer than the change
             while self._ballast.size_bytes < self._ballast_per_disk_bytes * len(self.cluster.disks):
                 self._ballast.add()
+
+    def start_timed_client(self, name: str, step: Callable[[], None], pause_s: float) -> None:
+        self._timed_steps.append(step)
+        self.tasks.start(f"client {name}", step, pause_s)
+
+    def measure_latency(self) -> None:
+        """Send the timed clients' requests one at a time, while all clients pause.
+
+        Beside an event or the other clients, a request mostly waits for the CPU that all nodes
+        share. That wait can grow as the run adds disks, even if no node has become slower.
+        """
+        with self.tasks.paused("client"), self.monitor.judging_latency():
+            for _ in range(LATENCY_SAMPLES):
+                time.sleep(0.05)  # so that one burst of background work cannot delay all samples
+                for step in self._timed_steps:
+                    step()
 
     def victim(self) -> Node:
         node = self.random.choice([one for one in self.cluster.nodes if one is not self.survivor])
@@ -196,7 +215,7 @@ class Soak:
         self.guests.append(guest)
         chance = random.Random(f"{self._seed} volume {name}")
         step = partial(self.monitor.timed, f"{name} volume", guest.step, chance)
-        self.tasks.start(f"client volume {name}", step, 0.25)
+        self.start_timed_client(f"volume {name}", step, 0.25)
 
     def _operate(self, bucket: Bucket) -> None:
         operate(bucket, 1, OPERATIONS)

@@ -3,6 +3,8 @@
 import json
 import math
 import random
+import time
+from functools import partial
 from itertools import zip_longest
 from pathlib import Path
 from unittest.mock import Mock
@@ -34,8 +36,9 @@ def first_alarm_s(kind, value_at):
         ("descriptors", lambda s: 80 + 10 * s, 120),
         ("space", lambda s: 72 + s / 500, 3000),
         ("latency", lambda s: 10 + s / 100, 3000),
+        ("latency", lambda s: 1 + s / 1000, 3000),
     ],
-    ids=["memory", "memory under bursts", "descriptors", "fast leak", "space", "latency"],
+    ids=["memory", "memory under bursts", "descriptors", "fast leak", "space", "latency", "1 ms"],
 )
 def test_growth_is_found(kind, value_at, deadline_s):
     assert first_alarm_s(kind, value_at) <= deadline_s
@@ -58,8 +61,8 @@ def test_no_false_alarm(kind, value_at):
     assert first_alarm_s(kind, value_at) is None
 
 
-def time_requests(during_ms, between_ms, loops_ms=(), samples=12):
-    """Time a request every five seconds: in events of nine minutes, and `samples` after each."""
+def time_requests(loaded_ms, quiet_ms, loops_ms=(), samples=12):
+    """Time a request every five seconds: for nine minutes under load, then `samples` without."""
     from tests.soak.monitor import Monitor  # needs psutil, which only the long tests install
 
     monitor, now_s = Monitor(), 0.0
@@ -75,20 +78,39 @@ def time_requests(during_ms, between_ms, loops_ms=(), samples=12):
             monitor.timed("PUT", request, latency_ms)
             request(5000)
 
-    for during, between, loop_ms in zip_longest(during_ms, between_ms, loops_ms, fillvalue=2):
+    for loaded, quiet, loop_ms in zip_longest(loaded_ms, quiet_ms, loops_ms, fillvalue=2):
         with monitor.phase("an event"):
-            send(108, during, loop_ms)
-        send(samples, between, loop_ms)
+            send(96, loaded, loop_ms)
+        send(12, loaded, loop_ms)
+        with monitor.judging_latency():
+            send(samples, quiet, loop_ms)
     monitor.report_latencies()
     monitor.check_overruns()
     return monitor.series
 
 
 @pytest.mark.long
-def test_latency_is_compared_only_between_events():
+def test_latency_under_load_is_recorded_but_not_judged():
     series = time_requests((30, 30, 60, 90, 120), (10, 11, 10, 11, 10))
     assert {round(value) for _, value in series["latency"]["PUT"]} == {10, 11}
     assert {round(value) for _, value in series["requests"]["PUT"]} == {10, 11, 30, 60, 90, 120}
+
+
+@pytest.mark.long
+def test_no_client_runs_while_the_latency_is_judged():
+    from tests.soak.monitor import Monitor
+    from tests.soak.soak import LATENCY_SAMPLES, Soak
+    from tests.soak.tasks import Tasks
+
+    monitor = Monitor()
+    monitor.measure_speed()
+    with Tasks() as tasks:
+        soak = Soak(Mock(), tasks, monitor, Path("unused"), 1)
+        tasks.start("client bucket", partial(monitor.timed, "other", time.sleep, 0.001), 0.001)
+        soak.start_timed_client("probe", partial(monitor.timed, "PUT", time.sleep, 0.001), 0.001)
+        soak.measure_latency()
+    counts = {name: len(samples) for name, samples in monitor.series["latency"].items()}
+    assert counts == {"PUT": LATENCY_SAMPLES}
 
 
 @pytest.mark.long
