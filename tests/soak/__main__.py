@@ -24,6 +24,7 @@ from tests.soak.sites import PREVIOUS_RELEASE, Primary
 from tests.soak.soak import Soak
 from tests.soak.tasks import Tasks
 
+WARM_UP_S = 600
 REST_S = 5
 """Between two events; the used space is measured then."""
 _IN_SANDBOX = "SOAK_IN_SANDBOX"
@@ -73,17 +74,17 @@ def run(soak: Soak, names: list[str], duration_s: float) -> None:
                 with monitor.phase(name):
                     EVENTS[name](soak)
                     soak.expect_health(health.HEALTHY)
+                if monitor.now_s() > WARM_UP_S and not monitor.series["latency"]:
+                    with monitor.phase("verify"):  # later latencies are compared with this one
+                        soak.verify(is_round_complete=False)
                 time.sleep(REST_S)
-                with monitor.phase("latency"):
-                    soak.measure_latency()
-                time.sleep(REST_S)  # so that the next fault meets clients at full load
         with monitor.phase("verify"):
             soak.verify()
         is_first = False
     with soak.tasks.paused("monitor"):
         soak.observe()
     with monitor.phase("time limits"):
-        monitor.report_latencies()
+        monitor.check_latencies()
         monitor.check_overruns()
 
 

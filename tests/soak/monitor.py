@@ -12,12 +12,20 @@ from atoll.supervisor.lock import holder
 from tests.cloud.running_cloud import ATOLL, RunningCloud
 from tests.model_checker.model import Violation
 from tests.model_checker.run import report
-from tests.soak.growth import FULL_SPAN_S, TOLERANCES, WINDOWS, find_growth, levels_of
+from tests.soak.growth import (
+    FULL_SPAN_S,
+    LATENCY,
+    TOLERANCES,
+    WINDOWS,
+    find_growth,
+    has_slowed,
+    level_of,
+)
 from tests.soak.logs import check_line
 from tests.soak.sites import Primary
 
 SPEED_SAMPLES = 15  # at least 30 s
-_ONLY_PLOTTED = "disks", "health", "requests", "machine"
+_OTHER_SERIES = "disks", "health", "requests", "machine", "latency"
 
 
 class Monitor:
@@ -33,13 +41,12 @@ class Monitor:
     """
 
     def __init__(self) -> None:
-        self.series = {kind: defaultdict(list) for kind in (*TOLERANCES, *_ONLY_PLOTTED)}
+        self.series = {kind: defaultdict(list) for kind in (*TOLERANCES, *_OTHER_SERIES)}
         self.phases: list[tuple[float, str]] = []
         self.logged: Counter[str] = Counter()
         self.overruns: list[str] = []
         self.is_steady = False
         self.pulled = ""
-        self._is_judging_latency = False
         self._start_s = time.monotonic()
         self._offsets: Counter[RunningCloud] = Counter()
 
@@ -63,25 +70,30 @@ class Monitor:
 
     @contextmanager
     def judging_latency(self) -> Iterator[None]:
-        """Check the requests that are timed in this block for growing latency."""
-        self._is_judging_latency = True
+        """Record the level of each kind of request that is timed in this block."""
+        start_s = self.now_s()
         yield
-        self._is_judging_latency = False
+        for name, samples in self.series["requests"].items():
+            level_ms = level_of([value for at_s, value in samples if at_s > start_s])
+            self.record("latency", name, level_ms / self._slowdown())
+            report(f"latency of {name}: {level_ms:.1f} ms, CPU time {self._slowdown():.0%}")
 
     def add_overrun(self, message: str) -> None:
         self.overruns.append(message)
         report(message)
 
-    def report_latencies(self) -> None:
-        """Print and judge each latency. After an hour, too few samples also fail the run."""
+    def check_latencies(self) -> None:
+        """Print and judge each latency. In a run of an hour, its results must span half of that."""
         for name in self.series["requests"]:
-            samples = self.series["latency"].get(name, [])
-            levels = ", ".join(f"{one:.1f}" for one in levels_of(samples, TOLERANCES["latency"]))
-            report(f"latency of {name}: {len(samples)} samples, levels in ms: {levels or 'none'}")
-            if levels:
-                self._judge("latency", name)
-            elif self.now_s() >= 2 * FULL_SPAN_S:
-                self.add_overrun(f"latency of {name} has too few samples to be judged")
+            times_s, levels = zip(*self.series["latency"][name], strict=True)
+            span_s, values = times_s[-1] - times_s[0], ", ".join(f"{one:.1f}" for one in levels)
+            results = f"{values} {LATENCY.unit}, over {span_s:.0f} s"
+            if has_slowed(levels):
+                self.add_overrun(f"latency of {name} has grown: {results}")
+            elif span_s < FULL_SPAN_S and self.now_s() >= 2 * FULL_SPAN_S:
+                self.add_overrun(f"latency of {name} must span {FULL_SPAN_S} s: {results}")
+            else:
+                report(f"latency of {name}: {results}")
 
     def check_overruns(self) -> None:
         if self.overruns:
@@ -97,19 +109,12 @@ class Monitor:
         tolerance = TOLERANCES[kind]
         if levels := find_growth(self.series[kind][name], tolerance):
             values = ", ".join(f"{level:.1f}" for level in levels)
-            subject = f"{kind} of {name} kept growing"
-            if kind != "latency":
-                raise Violation(f"{subject}: {values} {tolerance.unit}")
-            if not any(overrun.startswith(subject) for overrun in self.overruns):
-                self.add_overrun(f"{subject}: {values} {tolerance.unit}")  # it harms no other check
+            raise Violation(f"{kind} of {name} kept growing: {values} {tolerance.unit}")
 
     def timed(self, name: str, action: Callable, *arguments: object) -> None:
         start_s = self.now_s()
         action(*arguments)
-        latency_ms = 1000 * (self.now_s() - start_s)
-        self.record("requests", name, latency_ms)
-        if self._is_judging_latency:
-            self.record("latency", name, latency_ms / self._slowdown())
+        self.record("requests", name, 1000 * (self.now_s() - start_s))
 
     def measure_speed(self) -> None:
         """Measure a fixed loop's CPU time, which excludes waiting for other processes."""

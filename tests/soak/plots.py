@@ -27,7 +27,7 @@ def draw(monitor: Monitor, title: str, path: Path) -> None:
     panels = dict(zip(PANELS, rows, strict=True))
     for kind, axes in panels.items():
         colors, lines = {}, {}
-        style = "-" if kind in (*_PER_PROCESS, "disks") else "."
+        style = "-" if kind in (*_PER_PROCESS, "disks") else "o" if kind == "latency" else "."
         for name, samples in sorted(monitor.series[kind].items()):
             label = name.split()[0].partition("-")[0] if kind in _PER_PROCESS else name
             color = colors.setdefault(label, f"C{len(colors)}")
@@ -37,11 +37,8 @@ def draw(monitor: Monitor, title: str, path: Path) -> None:
             axes.axvline(start_s / 60, color="0.85", linewidth=0.6, zorder=0)
         axes.set_ylabel(PANELS[kind])
         axes.legend(lines.values(), lines, loc="upper left", bbox_to_anchor=(1, 1), frameon=False)
-    # A latency measurement is so short that its label would cover the next one.
-    labels = [(at_s / 60, name) for at_s, name in monitor.phases if name != "latency"]
-    starts, names = zip(*labels, strict=True)
+    starts, names = zip(*((at_s / 60, name) for at_s, name in monitor.phases), strict=True)
     panels["health"].secondary_xaxis("top").set_ticks(starts, names, rotation=90, fontsize=7)
     panels["health"].set_yticks((0, 1, 3), ("OK", "WARNING", "CRITICAL"))
-    panels["latency"].set(yscale="log")
     panels["requests"].set(yscale="log", xlabel="minutes")
     figure.savefig(path)

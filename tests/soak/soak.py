@@ -27,7 +27,7 @@ from tests.soak.volumes import VOLUME_SIZE, Guest
 
 PERCENT_FULL_MIN, PERCENT_FULL_MAX = 70, 85
 HEALTH_DEADLINE_S = 240
-LATENCY_SAMPLES = 40
+LATENCY_SAMPLES = 200
 OFFSITE = "offsite"
 
 
@@ -68,7 +68,7 @@ class Soak:
         self.tasks.start("client ballast", self._ballast.step, 1)
         retry(partial(self._client.s3, "PUT", "probe", statuses=(200, 409)))
         probe = partial(self._probe, cluster.client(), Blob("probe/object", 20_000))
-        self.start_timed_client("probe", probe, 1)
+        self._start_timed_client("probe", probe, 1)
 
     def upgrade(self) -> None:
         """Restart node after node, without waiting for repair: majorities must suffice."""
@@ -110,19 +110,19 @@ class Soak:
             while self._ballast.size_bytes < self._ballast_per_disk_bytes * len(self.cluster.disks):
                 self._ballast.add()
 
-    def start_timed_client(self, name: str, step: Callable[[], None], pause_s: float) -> None:
+    def _start_timed_client(self, name: str, step: Callable[[], None], pause_s: float) -> None:
         self._timed_steps.append(step)
         self.tasks.start(f"client {name}", step, pause_s)
 
-    def measure_latency(self) -> None:
-        """Send the timed clients' requests one at a time, while all clients pause.
+    def _measure_latency(self) -> None:
+        """Send the paused clients' timed requests one at a time.
 
-        Beside an event or the other clients, a request mostly waits for the CPU that all nodes
-        share. That wait can grow as the run adds disks, even if no node has become slower.
+        Beside other clients, or the background work that they left, a request mostly waits for
+        the CPU that all nodes share. That wait depends on the preceding event.
         """
-        with self.tasks.paused("client"), self.monitor.judging_latency():
+        with self.monitor.judging_latency():
             for _ in range(LATENCY_SAMPLES):
-                time.sleep(0.05)  # so that one burst of background work cannot delay all samples
+                time.sleep(0.15)  # so that one burst of background work cannot delay all samples
                 for step in self._timed_steps:
                     step()
 
@@ -170,8 +170,8 @@ class Soak:
             self.monitor.add_overrun(str(error))
             self._has_fallen_behind = True
 
-    def verify(self) -> None:
-        """Pause the clients, and read everything at both sites."""
+    def verify(self, is_round_complete: bool = True) -> None:
+        """Pause the clients, read everything at both sites, and time the settled cluster."""
         with self.tasks.paused("client"):
             self._run.verify()
             report("verifying the ballast, the volumes and all copies")
@@ -180,7 +180,9 @@ class Soak:
                 guest.check()
             retry(partial(devices.check_fsck, self.cluster))
             self._verify_standby()
-            self._check_coverage()
+            if is_round_complete:
+                self._check_coverage()
+            self._measure_latency()
             prune_unreferenced(self._client, self._run.buckets)
 
     def _verify_standby(self) -> None:
@@ -215,7 +217,7 @@ class Soak:
         self.guests.append(guest)
         chance = random.Random(f"{self._seed} volume {name}")
         step = partial(self.monitor.timed, f"{name} volume", guest.step, chance)
-        self.start_timed_client(f"volume {name}", step, 0.25)
+        self._start_timed_client(f"volume {name}", step, 0.25)
 
     def _operate(self, bucket: Bucket) -> None:
         operate(bucket, 1, OPERATIONS)

@@ -3,9 +3,6 @@
 import json
 import math
 import random
-import time
-from functools import partial
-from itertools import zip_longest
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -13,7 +10,7 @@ import pytest
 
 from tests.model_checker.model import Violation
 from tests.soak import health
-from tests.soak.growth import TOLERANCES, find_growth
+from tests.soak.growth import TOLERANCES, find_growth, has_slowed
 from tests.soak.logs import check_line
 
 NODE_DOWN = {"node_down": "node two is silent", "device_down": "device 1 is down (silent)"}
@@ -35,10 +32,8 @@ def first_alarm_s(kind, value_at):
         ("descriptors", lambda s: 80 + s // 40, 2400),
         ("descriptors", lambda s: 80 + 10 * s, 120),
         ("space", lambda s: 72 + s / 500, 3000),
-        ("latency", lambda s: 10 + s / 100, 3000),
-        ("latency", lambda s: 1 + s / 1000, 3000),
     ],
-    ids=["memory", "memory under bursts", "descriptors", "fast leak", "space", "latency", "1 ms"],
+    ids=["memory", "memory under bursts", "descriptors", "fast leak", "space"],
 )
 def test_growth_is_found(kind, value_at, deadline_s):
     assert first_alarm_s(kind, value_at) <= deadline_s
@@ -52,91 +47,74 @@ def test_growth_is_found(kind, value_at, deadline_s):
         ("descriptors", lambda s: 80 + s // 600),
         ("space", lambda s: 72 + min(s, 900) / 150),
         ("space", lambda s: 72 + s % 600 / 60),
-        ("latency", lambda s: 10 + s * (s % 20 > 0)),
-        ("latency", lambda s: 10 + 90 * (s > 2000)),
+        ("memory", lambda s: 60 + s * (s % 20 > 0)),
     ],
-    ids=["cache", "step", "drift", "grace period", "compaction", "bursts", "busy machine"],
+    ids=["cache", "step", "drift", "grace period", "compaction", "bursts"],
 )
 def test_no_false_alarm(kind, value_at):
     assert first_alarm_s(kind, value_at) is None
 
 
-def time_requests(loaded_ms, quiet_ms, loops_ms=(), samples=12):
-    """Time a request every five seconds: for nine minutes under load, then `samples` without."""
+def time_requests(quiet_ms, loaded_ms=(200,) * 3, loops_ms=(2,) * 3, rounds_s=(1200,) * 3):
+    """Time requests in three rounds: under load, then without, but with bursts of other work."""
     from tests.soak.monitor import Monitor  # needs psutil, which only the long tests install
 
     monitor, now_s = Monitor(), 0.0
     monitor.now_s = lambda: now_s
 
-    def request(latency_ms):
+    def wait(duration_ms):
         nonlocal now_s
-        now_s += latency_ms / 1000
+        now_s += duration_ms / 1000
 
-    def send(count, latency_ms, loop_ms):
-        for _ in range(count):
+    def send(latencies_ms, loop_ms):
+        for latency_ms in latencies_ms:
             monitor.record("machine", "fixed loop", loop_ms)
-            monitor.timed("PUT", request, latency_ms)
-            request(5000)
+            monitor.timed("PUT", wait, latency_ms)
 
-    for loaded, quiet, loop_ms in zip_longest(loaded_ms, quiet_ms, loops_ms, fillvalue=2):
-        with monitor.phase("an event"):
-            send(96, loaded, loop_ms)
-        send(12, loaded, loop_ms)
+    for quiet, loaded, loop_ms, round_s in zip(
+        quiet_ms, loaded_ms, loops_ms, rounds_s, strict=True
+    ):
+        wait(1000 * round_s)
+        send([loaded] * 200, loop_ms)
         with monitor.judging_latency():
-            send(samples, quiet, loop_ms)
-    monitor.report_latencies()
+            send([quiet, loaded, loaded] * 10, loop_ms)
+    monitor.check_latencies()
     monitor.check_overruns()
     return monitor.series
 
 
 @pytest.mark.long
 def test_latency_under_load_is_recorded_but_not_judged():
-    series = time_requests((30, 30, 60, 90, 120), (10, 11, 10, 11, 10))
-    assert {round(value) for _, value in series["latency"]["PUT"]} == {10, 11}
-    assert {round(value) for _, value in series["requests"]["PUT"]} == {10, 11, 30, 60, 90, 120}
+    series = time_requests((10, 19, 11), (30, 60, 120))
+    assert [round(value) for _, value in series["latency"]["PUT"]] == [10, 19, 11]
+    assert {round(value) for _, value in series["requests"]["PUT"]} == {10, 19, 11, 30, 60, 120}
 
 
 @pytest.mark.long
-def test_no_client_runs_while_the_latency_is_judged():
-    from tests.soak.monitor import Monitor
-    from tests.soak.soak import LATENCY_SAMPLES, Soak
-    from tests.soak.tasks import Tasks
-
-    monitor = Monitor()
-    monitor.measure_speed()
-    with Tasks() as tasks:
-        soak = Soak(Mock(), tasks, monitor, Path("unused"), 1)
-        tasks.start("client bucket", partial(monitor.timed, "other", time.sleep, 0.001), 0.001)
-        soak.start_timed_client("probe", partial(monitor.timed, "PUT", time.sleep, 0.001), 0.001)
-        soak.measure_latency()
-    counts = {name: len(samples) for name, samples in monitor.series["latency"].items()}
-    assert counts == {"PUT": LATENCY_SAMPLES}
+@pytest.mark.parametrize(
+    "quiet_ms", [(10, 15, 21), (10, 10, 21), (10, 21, 10), (20, 4, 12), (1, 1.5, 2.1)]
+)
+def test_a_latency_that_doubles_fails_the_run(quiet_ms):
+    with pytest.raises(Violation, match="latency of PUT has grown"):
+        time_requests(quiet_ms)
 
 
-@pytest.mark.long
-def test_growing_latency_fails_the_run():
-    with pytest.raises(Violation, match="latency of PUT kept growing"):
-        time_requests([200] * 5, (30, 60, 90, 120, 150))
-
-
-@pytest.mark.long
-def test_the_last_samples_of_a_latency_are_judged():
-    with pytest.raises(Violation, match="latency of PUT kept growing"):
-        time_requests([200] * 6, (10, 10, 10, 20, 40, 80), samples=4)
+def test_a_rise_below_a_millisecond_is_harmless():
+    assert not has_slowed((0.4, 0.9, 1.3))
 
 
 @pytest.mark.long
 def test_an_hour_without_a_verdict_on_latency_fails_the_run():
-    time_requests([200] * 6, [30] * 6, samples=2)
-    with pytest.raises(Violation, match="latency of PUT has too few samples"):
-        time_requests([200] * 7, [30] * 7, samples=2)
+    time_requests([30] * 3, rounds_s=(2000, 500, 500))
+    with pytest.raises(Violation, match="latency of PUT must span 1800 s"):
+        time_requests([30] * 3, rounds_s=(2600, 500, 500))
 
 
 @pytest.mark.long
 def test_latency_is_judged_relative_to_the_speed_of_the_machine():
-    time_requests([200] * 5, (30, 30, 45, 60, 75), (2, 2, 3, 4, 5))
-    with pytest.raises(Violation, match="latency of PUT kept growing"):
-        time_requests([200] * 5, [30] * 5, (5, 5, 3.4, 2.5, 2))
+    time_requests((30, 45, 75), loops_ms=(2, 3, 5))
+    with pytest.raises(Violation, match="latency of PUT has grown"):
+        time_requests([30] * 3, loops_ms=(5, 3, 2))
 
 
 @pytest.mark.long
