@@ -27,7 +27,7 @@ def draw(monitor: Monitor, title: str, path: Path) -> None:
     panels = dict(zip(PANELS, rows, strict=True))
     for kind, axes in panels.items():
         colors, lines = {}, {}
-        style = "-" if kind in (*_PER_PROCESS, "disks") else "o" if kind == "latency" else "."
+        style = "-" if kind in (*_PER_PROCESS, "disks") else "."
         for name, samples in sorted(monitor.series[kind].items()):
             label = name.split()[0].partition("-")[0] if kind in _PER_PROCESS else name
             color = colors.setdefault(label, f"C{len(colors)}")
