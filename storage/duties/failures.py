@@ -190,11 +190,11 @@ def isolate(item: str, *fatal: type[Exception]) -> ItemAttempt:
 
 
 def isolate_object(
-    container: ContainerRecord, name: str, version: bytes = NULL_VERSION
+    container: ContainerRecord, name: str, version: bytes = NULL_VERSION, *fatal: type[Exception]
 ) -> ItemAttempt:
     """Isolate the work on an object, or on one of its versions."""
     suffix = "" if version == NULL_VERSION else f" (version {version.hex()})"
-    return isolate(f"object {container.account}/{container.name}/{name}{suffix}")
+    return isolate(f"object {container.account}/{container.name}/{name}{suffix}", *fatal)
 
 
 def set_round_interval(interval_s: float) -> None:

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import Final, TypeVar, cast
 
 from atoll.log import get_logger
-from storage.model.container import ContainerRecord
+from storage.model.container import UNSURE, ContainerRecord
 from storage.model.errors import (
     ContainerMissingError,
     ObjectMissingError,
@@ -101,6 +101,24 @@ class Configurations:
                 reason=str(error),
             )
             return None
+
+    async def is_current(self, bucket: ContainerRecord, kind: str) -> bool:
+        """Return whether a bucket still has the id, document and versioning of an earlier record.
+
+        Background work asks this before each action, because a client may change the rules at any
+        time. The answer comes from the bucket's lease, so it includes every acknowledged change.
+
+        Raises:
+            UnavailableError: the bucket cannot be read.
+        """
+        current = await self._engine.recent_container(bucket.account, bucket.name)
+        return (
+            current is not None
+            and UNSURE not in current.metadata  # a minority may have missed a change
+            and current.is_same_generation(bucket)
+            and pointer_of(current, kind) == pointer_of(bucket, kind)
+            and current.versioned_since == bucket.versioned_since
+        )
 
     async def put(self, bucket: ContainerRecord, kind: str, document: bytes) -> None:
         """Store a document, replacing the existing one.

@@ -64,6 +64,7 @@ class TransitionReport:
 
 
 class _Due(NamedTuple):
+    bucket: ContainerRecord
     record: ObjectRecord
     storage_class: str
     policy: int
@@ -174,18 +175,24 @@ class TransitionWorker:
         is_locked = protects(record.system, calendar.now_s, bypass_governance=False)
         if not is_locked and rule_that_ends(rules, version, calendar) is not None:
             return None  # expiration takes precedence
-        return _Due(record, storage_class, policy.number)
+        return _Due(bucket, record, storage_class, policy.number)
 
     async def _try_move(self, due: _Due) -> None:
         record = due.record
         item = f"the transition of {record.container}/{record.name} ({record.write_id.hex()})"
         # An overwrite or a deletion may come first.
         with isolate(item) as attempt, suppress(ObjectMissingError, ContainerMissingError):
+            # A move that has begun is finished, so that all parts end up in the same class.
+            with self._epochs.request():
+                if not await self._configurations.is_current(due.bucket, LIFECYCLE):
+                    return
             for segment in await self._segments(record):
                 await self._move_part(due, segment)
             with self._epochs.request():
                 bucket = await self._container(record.account, record.container)
-                await self._store.transitions.move(bucket, *due, self._spend)
+                await self._store.transitions.move(
+                    bucket, record, due.storage_class, due.policy, self._spend
+                )
             self._report.moved += 1
             self._report.moved_bytes += record.size_bytes
         self._report.failed += attempt.has_failed
@@ -207,7 +214,9 @@ class TransitionWorker:
             if part is None:
                 raise ObjectMissingError(segment.name)
             if part.system.get(STORAGE_CLASS) != due.storage_class:
-                await self._store.transitions.move(parts, part, *due[1:], self._spend)
+                await self._store.transitions.move(
+                    parts, part, due.storage_class, due.policy, self._spend
+                )
 
     async def _container(self, account: str, name: str) -> ContainerRecord:
         container = await self._store.container(account, name)

@@ -3,7 +3,8 @@
 It is a reconciler. It goes through all buckets with rules, one page of versions at a time. The
 store records its progress, so a restarted keeper continues where the last one stopped. Every
 deletion has the condition that the object is unchanged, so an object that was replaced meanwhile is
-kept. The engine enforces object lock, so locked versions are kept, too.
+kept. The engine enforces object lock, so locked versions are kept, too. If a client changes a
+bucket's rules or versioning, the rest of that bucket waits for the next pass.
 """
 
 from __future__ import annotations
@@ -88,6 +89,10 @@ class Progress(NamedTuple):
     key: str = ""
 
 
+class _RulesChangedError(Exception):
+    """The bucket, its rules or its versioning changed after the rules were read."""
+
+
 class Lifecycle:
     """Applies lifecycle rules.
 
@@ -134,7 +139,7 @@ class Lifecycle:
                 now_s = min(wall_s(self._clock), self._engine.time.confirmed_s())
                 calendar = Calendar(now_s, self._day_s)
                 stopped = None
-                with isolate(f"bucket {bucket.name}"):
+                with isolate(f"bucket {bucket.name}"), suppress(_RulesChangedError):
                     stopped = await self._walk(bucket, start, calendar, report, must_stop)
                 if stopped is not None:
                     progress = Progress(bucket.name, stopped)
@@ -161,10 +166,13 @@ class Lifecycle:
 
         Returns:
             The last finished name if the run ended; None at the end of the bucket.
+
+        Raises:
+            _RulesChangedError: something is due by rules that no longer apply.
         """
         rules = await self._configurations.get(bucket, LIFECYCLE, parse_lifecycle) or ()
         if not start:
-            with isolate(f"the uploads of bucket {bucket.name}"):
+            with isolate(f"the uploads of bucket {bucket.name}", _RulesChangedError):
                 await self._abort_uploads(bucket, rules, calendar, report)
         name = start
         needs_sizes = any(rule.filter.has_size for rule in rules)
@@ -177,7 +185,7 @@ class Lifecycle:
                         return name
                     name, newest = entry.name, []
                 report.versions += 1
-                with isolate_object(bucket, entry.name, entry.version):
+                with isolate_object(bucket, entry.name, entry.version, _RulesChangedError):
                     rule = await self._due_rule(bucket, rules, entry, version, calendar)
                     if rule and await self._has_kept_versions(bucket, rule, version, newest):
                         await self._remove(bucket, entry, version, report)
@@ -185,6 +193,10 @@ class Lifecycle:
                 if len(newest) <= NONCURRENT_KEPT_MAX and entry.version not in newest:
                     newest.append(entry.version)
         return None
+
+    async def _confirm_rules(self, bucket: ContainerRecord) -> None:
+        if not await self._configurations.is_current(bucket, LIFECYCLE):
+            raise _RulesChangedError
 
     async def _has_kept_versions(
         self, bucket: ContainerRecord, rule: Rule, version: Version, newest: list[bytes]
@@ -235,6 +247,7 @@ class Lifecycle:
             if current is None or current.written != written:
                 raise PreconditionFailedError("another version took its place")
 
+        await self._confirm_rules(bucket)
         try:
             if version.replaced_s is None and not version.is_marker:
                 versioned = versioning_of(bucket)
@@ -269,6 +282,7 @@ class Lifecycle:
                     begun_s = upload.initiated_ms / _MS_PER_S
                     if due_s(begun_s, rule.abort_days, calendar.day_s) > calendar.now_s:
                         continue
+                    await self._confirm_rules(bucket)
                     item = f"upload {upload.id} of bucket {bucket.name}"
                     with isolate(item), suppress(NoSuchUploadError):  # it has ended meanwhile
                         await self._multipart.abort(bucket, upload.key, upload.id)
