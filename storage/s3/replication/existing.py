@@ -108,6 +108,8 @@ class ExistingObjects:
         async with aclosing(self._batches(bucket, place)) as batches:
             async for names, marker in batches:
                 for name in names:
+                    if not await self._configurations.is_current(bucket, REPLICATION):
+                        return
                     try:
                         with isolate_task(f"object {bucket.account}/{bucket.name}/{name}"):
                             await self._send(bucket, name, rules, report)

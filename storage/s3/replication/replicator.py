@@ -156,16 +156,13 @@ class Replicator:
         if not (is_marker or event.kind.startswith(_CREATED) or family in _CHANGES):
             return []  # a version that was removed for good here is kept there
         bucket = await self._bucket_of(event)
-        if bucket is None or not pointer_of(bucket, REPLICATION):
+        if bucket is None:
             return []
-        record = await self._engine.object(bucket, event.name, _version(bucket, event))
-        if record is None or record.is_data is is_marker:
-            return []
-        arns = await self._destinations(bucket, record, {} if is_marker else tags_of(record))
+        arns = await self._event_destinations(bucket, event)
         return [
             Task(
                 LANE + arn,
-                partial(self._run, event, arn, arns),
+                partial(self._run, event, arn, arns, pointer_of(bucket, REPLICATION)),
                 None if is_marker else partial(self._give_up, event),
                 _track_of(event.name),
                 partial(self._deferred.add, event, arn),
@@ -204,6 +201,15 @@ class Replicator:
                 except TaskDeclinedError:
                     if record is records[-1]:  # an older version must not stay current there
                         raise
+
+    async def _event_destinations(self, bucket: ContainerRecord, event: Event) -> list[str]:
+        if not pointer_of(bucket, REPLICATION):
+            return []
+        is_marker = event.kind == _MARKER
+        record = await self._engine.object(bucket, event.name, _version(bucket, event))
+        if record is None or record.is_data is is_marker:
+            return []
+        return await self._destinations(bucket, record, {} if is_marker else tags_of(record))
 
     async def _destinations(
         self, bucket: ContainerRecord, record: ObjectRecord, tags: Mapping[str, str]
@@ -317,19 +323,21 @@ class Replicator:
         event: Event,
         arn: str,
         wanted: Collection[str],
+        rules_pointer: str,
         _holders: Mapping[int, int],
     ) -> None:
         if (bucket := await self._bucket_of(event)) is None:
             return
-        if not self.knows(arn) and not pointer_of(bucket, REPLICATION):
-            return
-        await self.require_target(arn)
-        if event.kind == _MARKER:
-            await self._send_marker(bucket, event, arn)
-        elif event.kind.startswith(_CREATED):
-            await self.send(bucket, event.name, _version(bucket, event), arn, wanted)
-        else:
-            await self._send_change(bucket, event, arn)
+        if pointer_of(bucket, REPLICATION) != rules_pointer:  # changed while the task waited
+            wanted = await self._event_destinations(bucket, event)
+        if arn in wanted:
+            await self.require_target(arn)
+            if event.kind == _MARKER:
+                await self._send_marker(bucket, event, arn)
+            elif event.kind.startswith(_CREATED):
+                await self.send(bucket, event.name, _version(bucket, event), arn, wanted)
+            else:
+                await self._send_change(bucket, event, arn)
         if (latest := await self._bucket_of(event)) is not None and latest.policy != bucket.policy:
             raise TaskDeclinedError("the bucket moved, so the version may have seemed deleted")
 
