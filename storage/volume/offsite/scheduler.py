@@ -169,6 +169,8 @@ class BackupScheduler:
                     return  # an expired backup may be the last intact one
             else:
                 await self._catalog.record_rehearsal(schedule, None)
+        # A rehearsal can take hours, and the operator may have changed the retention meanwhile.
+        schedule = await self._update(schedule, lambda current: current)
         await repository.prune(backup, schedule.retention)
 
     def _needs_rehearsal(self, schedule: BackupSchedule) -> bool:

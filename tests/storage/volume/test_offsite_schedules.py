@@ -117,6 +117,22 @@ async def test_deleting_a_schedule_stops_its_run(cluster, autojump_clock):
     assert await cluster.catalog.schedules.all() == []
 
 
+async def test_a_retention_that_grows_during_a_rehearsal_applies_to_that_run(
+    cluster, autojump_clock
+):
+    await cluster.catalog.set_schedule(SUBJECT, "far", INTERVAL_S, BackupRetention(last=1))
+    cluster.start("a")
+    await trio.sleep(POLL_S)
+
+    async def rehearse(*_):
+        await cluster.catalog.set_schedule(SUBJECT, "far", INTERVAL_S, BackupRetention(last=5))
+        await trio.sleep(LEASE_S)
+
+    cluster.disk.data, cluster.disk.rehearse = content(1, 3), rehearse
+    await trio.sleep(INTERVAL_S + 2 * LEASE_S)
+    assert await cluster.contents() == [content(1, 2), content(1, 3)]
+
+
 async def test_late_and_failed_backups_are_reported_until_one_succeeds(cluster, autojump_clock):
     assert await cluster.problem() == ""
     await trio.sleep(INTERVAL_S)
