@@ -90,6 +90,16 @@ class ClusterTime:
         """Return the confirmed time, or else this node's. It is for decisions that cannot wait."""
         return self.confirmed_s() or wall_s(self._clock)
 
+    def spread_s(self, limit_s: float) -> float:
+        """Return how far the fastest clock is ahead of the slowest, but at most a limit.
+
+        Silent nodes do not count, nor do clocks that differ from this one by more than the limit.
+        """
+        own_s = wall_s(self._clock) - self._clock.monotonic_s()
+        offsets = [offset_s for offset_s in self._peers() if offset_s is not None]
+        near = [own_s, *(offset_s for offset_s in offsets if abs(offset_s - own_s) <= limit_s)]
+        return min(max(near) - min(near), limit_s)
+
     def is_older(self, stamp_s: float, age_s: float) -> bool:
         """Return whether any node that read this time from its clock did so at least an age ago.
 

@@ -119,6 +119,7 @@ MODULES = (
     "storage.proxy.agreement.quorum",
     "storage.proxy.agreement.request_scope",
     "storage.proxy.agreement.voters",
+    "storage.proxy.agreement.write_leases",
     "storage.proxy.erasure.codec",
     "storage.proxy.erasure.striping",
     "storage.proxy.listings.accounts",

@@ -6,13 +6,13 @@ import re
 from typing import NamedTuple
 from urllib.parse import unquote
 
-from storage.model.container import ContainerRecord
+from storage.model.container import HISTORY_LOCATION, VERSIONS_LOCATION, ContainerRecord
 from storage.model.imports import foreign_write_id
 from storage.model.object import NULL_VERSION
 from storage.swift.response import SwiftError
 
-VERSIONS = "x-versions-location"
-HISTORY = "x-history-location"
+VERSIONS = VERSIONS_LOCATION
+HISTORY = HISTORY_LOCATION
 FLAGS = (VERSIONS, HISTORY)
 _VERSION_ID = re.compile(rb"[0-9a-f]{24}")
 _OTHER_ID = re.compile(rb"[0-9]+(\.[0-9]+(_[0-9a-f]+)?)?")

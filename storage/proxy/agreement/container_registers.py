@@ -78,6 +78,11 @@ class ContainerRegisters:
             return await self._voters.look_up(numbers[0], reads.CONTAINER, name_hash)
         return await self._questions.ask(name_hash)  # every request asks for its container
 
+    async def living(self, name_hash: bytes) -> ContainerRecord | None:
+        """Return what `newest` does, but None for a deleted container."""
+        record = await self.newest(name_hash)
+        return record if record is not None and record.alive else None
+
     async def settle(self, name_hash: bytes) -> ContainerRecord | None:
         """Return the newest record that any replica has of a container, once a majority has it.
 

@@ -78,6 +78,7 @@ class Containers:
         self._placement = records.context.placement
         self._voters = records.context.voters
         self._registers = records.containers
+        self._write_leases = records.write_leases
         self._reachable = records.reachable
         self._key_locks = KeyLocks(records.context.settings.request_deadline_s)
         self._late_rows = records.writes.late_rows
@@ -143,14 +144,22 @@ class Containers:
             self._leases.grant(name_hash, record, read_at)
         return record
 
-    async def _let_leases_run_out(self, name_hash: bytes, before: ContainerRecord | None) -> None:
+    async def _let_leases_run_out(
+        self, name_hash: bytes, before: ContainerRecord | None, write_term_s: float = 0.0
+    ) -> None:
         """Wait until no request uses the record that was replaced.
 
         Of the records with a single voter, only those of buckets have grants or leases. So the step
         that makes a new container a bucket does not wait for those.
+
+        Args:
+            write_term_s: how long writes may rely on the record, if the change matters to them.
+                That is longer than all other leases.
         """
         is_replicated = len(self._placement.container(name_hash)) > 1
-        if before is not None and BUCKET_OWNER in before.metadata:
+        if write_term_s:
+            await run_out(write_term_s)
+        elif before is not None and BUCKET_OWNER in before.metadata:
             await self._lease_terms.run_out(Leased.BUCKETS, is_replicated=is_replicated)
         elif is_replicated:
             await run_out()
@@ -259,6 +268,7 @@ class Containers:
         """
         name_hash = self._hasher(account, container)
         drawn: set[bytes] = set()
+        awaited: set[bytes] = set()  # two creations that waited in every round might never end
 
         async def change(
             held: ContainerRecord | None, now: Timestamp, _: Sequence[int]
@@ -266,8 +276,10 @@ class Containers:
             if held is not None and held.alive:
                 return _described(held, values, now)
             drawn.add(now)
-            if held is not None:  # a client that saw the deletion may be ahead of it
-                await self._let_leases_run_out(name_hash, held)
+            if held is not None and held.id not in awaited:  # its deletion may still be waiting
+                term_s = self._write_leases.term_after_deletion_s()
+                await self._let_leases_run_out(name_hash, held, term_s)
+                awaited.add(held.id)
             record = self._successor(account, container, held, now, policy, values)
             # If an older bucket's record was lost, its objects return now and need their parts.
             if not names_by_id or (held is None and await self._payload_containers(record)):
@@ -277,8 +289,7 @@ class Containers:
         async with self._key_locks.of(name_hash):
             held = await self._registers.change(name_hash, change)
             if held is not None and held.alive and values:
-                await self._publish_versioning(held, values)
-                await self._let_leases_run_out(name_hash, held)
+                await self._finish_update(name_hash, held, values)
         return held is None or not held.alive or held.created in drawn
 
     def _successor(
@@ -354,8 +365,14 @@ class Containers:
 
         async with self._key_locks.of(name_hash):
             before = await self._registers.change(name_hash, change)
-            await self._publish_versioning(before, values)
-            await self._let_leases_run_out(name_hash, before)
+            await self._finish_update(name_hash, before, values)
+
+    async def _finish_update(
+        self, name_hash: bytes, before: ContainerRecord | None, values: Mapping[str, str]
+    ) -> None:
+        await self._publish_versioning(before, values)
+        term_s = self._write_leases.term_after_update_s(values)
+        await self._let_leases_run_out(name_hash, before, term_s)
 
     async def _publish_versioning(
         self, before: ContainerRecord | None, values: Mapping[str, str]

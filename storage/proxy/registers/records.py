@@ -9,6 +9,7 @@ from storage.proxy.agreement.ballots import Ballots
 from storage.proxy.agreement.container_registers import ContainerRegisters
 from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.key_locks import KeyLocks
+from storage.proxy.agreement.write_leases import WriteLeases
 from storage.proxy.registers.agreement import Agreement
 from storage.proxy.registers.copies import Copies
 from storage.proxy.registers.reachable import Reachable
@@ -31,6 +32,7 @@ class Records:
         ballots: begins rounds of agreement.
         containers: reads and changes the records of containers.
         router: finds the shards of containers.
+        write_leases: keeps a write from acting on an outdated record of its container.
         copies: keeps a payload on a majority while its record is stored again.
         registers: reads the records of a name from a majority.
         writes: sends a record with its rows, once.
@@ -44,6 +46,7 @@ class Records:
     ballots: Ballots
     containers: ContainerRegisters
     router: Router
+    write_leases: WriteLeases
     copies: Copies
     registers: Registers
     writes: Writes
@@ -57,11 +60,12 @@ def assemble(context: EngineContext, uses_packs: Callable[[], bool] = bool) -> R
     reachable, ballots = Reachable(context), Ballots(context)
     containers = ContainerRegisters(context, ballots)
     router = Router(context, containers)
+    write_leases = WriteLeases(context, containers, router.leases)
     rows = Rows(context, router)
     repair = ReadRepair(context, rows, containers, router, uses_packs)
     copies = Copies(context.voters, repair)
     registers = Registers(context, rows, ballots, repair)
-    writes = Writes(context, containers, router)
+    writes = Writes(context, containers, router, write_leases)
     agreement = Agreement(context, registers, writes, ballots, copies)
     recorder = Recorder(context, registers, writes, agreement, key_locks)
     return Records(
@@ -71,6 +75,7 @@ def assemble(context: EngineContext, uses_packs: Callable[[], bool] = bool) -> R
         ballots,
         containers,
         router,
+        write_leases,
         copies,
         registers,
         writes,

@@ -99,11 +99,7 @@ class Router:
         self._voters = context.voters
         self._attempts_max = context.settings.attempts_max
         self._containers = containers
-        self.leases = Leases(self._living)
-
-    async def _living(self, name_hash: bytes) -> ContainerRecord | None:
-        record = await self._containers.newest(name_hash)
-        return record if record is not None and record.alive else None
+        self.leases = Leases(containers.living)
 
     def location(self, root: ContainerRecord, number: int) -> Location:
         """Return where a shard is."""
@@ -134,7 +130,7 @@ class Router:
         name_hash = self._hasher(account, container)
         root = await self.leases.record(name_hash)
         if root is not None and root.id != container_id:
-            root = await self._living(name_hash)
+            root = await self._containers.living(name_hash)
         if root is None or root.id != container_id:
             return None
         return self.route(root, name, is_repair=True)
@@ -151,7 +147,7 @@ class Router:
         self.leases.drop(name_hash)
         if votes.refused_by(Status.BANNED):
             await self._containers.release(name_hash)
-        root = await self._living(name_hash)
+        root = await self._containers.living(name_hash)
         if root is None or root.id != route.root.id:
             raise ContainerMissingError("deleted meanwhile")
         if root.versioned_since > route.root.latest and not route.is_repair:

@@ -40,6 +40,7 @@ from storage.proxy.agreement.container_registers import ContainerRegisters
 from storage.proxy.agreement.context import EngineContext
 from storage.proxy.agreement.name import Name
 from storage.proxy.agreement.quorum import Tally, Verdict, blocking, majority
+from storage.proxy.agreement.write_leases import WriteLeases
 from storage.proxy.registers.copies import may_withdraw, read_versions
 from storage.proxy.registers.late_rows import LateRows
 from storage.proxy.registers.owed_rows import OwedRows
@@ -127,7 +128,11 @@ class Writes:
     """
 
     def __init__(
-        self, context: EngineContext, containers: ContainerRegisters, router: Router
+        self,
+        context: EngineContext,
+        containers: ContainerRegisters,
+        router: Router,
+        write_leases: WriteLeases,
     ) -> None:
         self.late_rows = LateRows(context.voters)
         self.owed_rows = OwedRows(context.voters)
@@ -138,6 +143,7 @@ class Writes:
         self._voters = context.voters
         self._containers = containers
         self._router = router
+        self._write_leases = write_leases
 
     def name(self, container: ContainerRecord, name: str) -> Name:
         """Return where the records of a name are."""
@@ -194,11 +200,13 @@ class Writes:
                 before.
 
         Raises:
+            ContainerMissingError: no device holds the record, because its container was deleted.
             LostRaceError: no device holds the record, because there was something newer.
             HasVersionsError: no device holds the record, because the name has versions.
             LockedError: no device holds the record, because a lock protects what it would replace.
             UnsettledError: the write may count; only a round of agreement can tell.
         """
+        await self._write_leases.confirm(target.container, target.container_hash)
         if self._capacity.full:
             await self._check_space(target, asks)
         groups: dict[int, list[Mutation]] = {number: [ask] for number, ask in asks.items()}
