@@ -8,7 +8,7 @@ modules call each other's functions directly.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -22,10 +22,8 @@ import storage.object.server
 import storage.proxy.agreement.voters
 import storage.proxy.registers.registers
 import storage.sharder.copier
-import storage.simulation.pack_faults
 import storage.writer.conversion
 from atoll.cluster_time import ClusterTime
-from atoll.world import DiskError
 from atoll.world.memory_disk import MemoryBlockFile, MemoryDisk, MemoryFile
 from storage.administration.rotation import Census
 from storage.auditor.auditor import Auditor
@@ -49,7 +47,7 @@ from storage.proxy.registers.recorder import Recorder
 from storage.proxy.registers.writes import Writes
 from storage.replicator.obsolete import ObsoleteRecords
 from storage.sharder.copier import ShardCopier
-from storage.simulation import adoptions, repair_bugs
+from storage.simulation import adoptions, pack_bugs, repair_bugs
 from storage.simulation.buckets import bugs as bucket_bugs
 from storage.simulation.buckets.successors import RecreatedAccounts
 from storage.simulation.cluster import Shape
@@ -197,34 +195,6 @@ def _clear_unsynced(real: Real, checkpoints: Any) -> None:
     real(checkpoints)
 
 
-# Bugs in packs
-
-
-def _sync_again(real: Real, appender: Any) -> None:
-    if appender._file is not None:
-        with suppress(DiskError):
-            appender._file.sync()
-    real(appender)
-
-
-def _move_unsynced(real: Real, compaction: Any, *arguments: Any) -> None:
-    real(compaction, *arguments)
-    compaction._appender._is_synced = True
-
-
-def _delete_first(real: Real, compaction: Any, entries: Any, txn: Any) -> None:
-    txn.payloads.disk.unlink(txn.payloads.pack_path(entries[0].place.pack))
-    with Patch(storage.simulation.pack_faults, "inspect_packs", _do_nothing).applied():
-        real(compaction, entries, txn)  # only a fault may reveal it
-        compaction._appender.sync()
-
-
-def _convert_at_once(real: Real, txn: Any, name: bytes, checksum: bytes) -> Any:
-    size_bytes = real(txn, name, checksum)
-    txn.payloads.remove(name)
-    return size_bytes
-
-
 # Bugs in decisions
 
 
@@ -297,7 +267,7 @@ BUGS = {
     ),
     "repeated-sync": Bug(
         "a failed sync of a pack is repeated, and then believed",
-        (Patch(PackAppender, "sync", _sync_again),),
+        (Patch(PackAppender, "sync", pack_bugs.sync_again),),
         (ALONE, FILES, suffering(FAILED_SYNC, rate=0.1)),
     ),
     "unsynced-rest": Bug(
@@ -315,18 +285,18 @@ BUGS = {
     ),
     "unsynced-move": Bug(
         "compaction does not sync its copies",
-        (Patch(Compaction, "_move", _move_unsynced),),
+        (Patch(Compaction, "_move", pack_bugs.move_unsynced),),
         (ALONE, CHURN, suffering(POWER_IN_MOVE, rate=0.5)),
     ),
     "deleted-source": Bug(
         "compaction deletes a pack before it writes the copies, to have space for them",
-        (Patch(Compaction, "_move", _delete_first),),
+        (Patch(Compaction, "_move", pack_bugs.delete_first),),
         (ALONE, CHURN, suffering(FULL_IN_MOVE)),
         seed=3,
     ),
     "hasty-conversion": Bug(
         "conversion deletes a file before its entry is committed",
-        (Patch(storage.writer.conversion, "_convert_file", _convert_at_once),),
+        (Patch(storage.writer.conversion, "_convert_file", pack_bugs.convert_at_once),),
         (WITHOUT_PACKS, CHURN, suffering(POWER_IN_MOVE, rate=0.5)),
         is_rare=True,
     ),
@@ -566,6 +536,11 @@ BUGS = {
         "CreateBucket purges the hidden containers of its bucket, which others already use",
         bucket_bugs.PURGE_AFTER_CREATION,
         bucket_bugs.SLOW_CREATE_BUCKET,
+    ),
+    "late-upload": Bug(
+        "an upload to a deleted bucket replaces an object in the next bucket of that name",
+        bucket_bugs.UNCONFIRMED_CONTAINERS,
+        bucket_bugs.LATE_UPLOADS,
     ),
     "counted-reservations": Bug(
         "a write gets QuotaExceeded because a killed process has reserved the room",

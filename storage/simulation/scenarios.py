@@ -113,6 +113,8 @@ MANY_KEYS = _workload(("put", "put", "list"), ascii_lowercase)
 SMALL = shaped(Shape(1, 3, 3, 2))
 ALONE = shaped(Shape(1, 1, 1, 2))
 WITHOUT_PACKS = shaped(Shape(1, 1, 1, 2, has_packs=False))
+SCATTERED = shaped(Shape(1, 4, 1, 2))
+"""Most records are on another device than their rows."""
 WITH_SPARE = shaped(Shape(1, 4, 3, 1))
 CODED_WITH_SPARES = shaped(Shape(1, 5, 3, 1, coded=(2, 1)))
 SHARDED = shaped(Shape(1, 4, 3, 2, has_shards=True))

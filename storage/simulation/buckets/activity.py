@@ -16,6 +16,7 @@ from storage.simulation.buckets.leftovers import find_leftovers
 from storage.simulation.buckets.rules import Lifecycle, Policies, Quotas, VersionLimits
 from storage.simulation.buckets.session import GaveUpError
 from storage.simulation.buckets.successors import (
+    LateUploads,
     RacingCreators,
     RecreatedAccounts,
     RecreatedBuckets,
@@ -43,6 +44,7 @@ WORKLOADS: dict[type[Workload], float] = {
     RecreatedBuckets: 0.15,
     RacingCreators: 0.06,
     RecreatedAccounts: 0.08,
+    LateUploads: 0.08,
 }
 """Each workload, and the share of the runs that have it."""
 CALM_SHARE = 0.4

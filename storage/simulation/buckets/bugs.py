@@ -20,15 +20,16 @@ from storage.model.listing import Query
 from storage.model.reserved import hidden_of
 from storage.model.tiers import tiers_of
 from storage.model.trash import inferred
+from storage.proxy.agreement.write_leases import WriteLeases
 from storage.proxy.engine import Engine
 from storage.proxy.listings.containers import Containers
 from storage.proxy.quotas.lease import QuotaLease
 from storage.simulation.buckets.rules import Quotas
-from storage.simulation.buckets.successors import RacingCreators, RecreatedBuckets
+from storage.simulation.buckets.successors import LateUploads, RacingCreators, RecreatedBuckets
 from storage.simulation.buckets.workload import Workload
 from storage.simulation.faults import DELETION_STALLS
 from storage.simulation.patches import Patch, Real
-from storage.simulation.scenarios import ALONE, delayed, suffering
+from storage.simulation.scenarios import ALONE, SCATTERED, delayed, suffering
 
 
 def with_workloads(*kinds: type[Workload]) -> Patch:
@@ -67,6 +68,10 @@ async def _purge_after_creation(
     return created
 
 
+async def _trust_container(*_: Any) -> None:
+    pass
+
+
 async def _refuse_reserved(real: Real, lease: QuotaLease, *arguments: Any) -> None:
     try:
         await real(lease, *arguments)
@@ -88,6 +93,8 @@ SLOW_DELETE_BUCKET = (
 PURGE_AFTER_CREATION = (Patch(storage.s3.buckets.Buckets, "_make", _purge_after_creation),)
 SLOW_CREATE_BUCKET = (ALONE, with_workloads(RacingCreators), suffering(DELETION_STALLS))
 """Without `DELETION_STALLS`, the run would lack `Stalls`, which also stalls the creations."""
+UNCONFIRMED_CONTAINERS = (Patch(WriteLeases, "confirm", _trust_container),)
+LATE_UPLOADS = (SCATTERED, with_workloads(LateUploads), suffering())
 COUNTED_RESERVATIONS = (Patch(QuotaLease, "take", _refuse_reserved),)
 KILLED_NEAR_QUOTA = (
     ALONE,

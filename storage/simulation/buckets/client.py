@@ -115,12 +115,14 @@ class BucketClient(Session):
         return headers
 
     async def put(
-        self, key: str, headers: Mapping[str, str], *, may_vanish: bool = False
+        self, key: str, headers: Mapping[str, str], delay_s: float = 0, *, may_vanish: bool = False
     ) -> Content:
-        """Store new bytes; through S3 if there are headers."""
+        """Store new bytes, which arrive after a delay; through S3 if there are headers."""
         content = Content.plain(key, self.new_data())
         api = S3 if headers else self.choose(S3, SWIFT)
-        request = Request("PutObject", "PUT", key, headers=headers, body=content.data, api=api)
+        request = Request(
+            "PutObject", "PUT", key, "", headers, content.data, api, body_delay_s=delay_s
+        )
         await self.send(request, [(self.bucket.objects[key, ""], content)], may_vanish=may_vanish)
         return content
 

@@ -46,6 +46,7 @@ class Request:
     Attributes:
         operation: its name in the trace and the report.
         is_for_account: whether a reseller sends it for the bucket's account instead.
+        body_delay_s: how long the server has to wait for the body.
     """
 
     operation: str
@@ -56,6 +57,17 @@ class Request:
     body: bytes = b""
     api: int = S3
     is_for_account: bool = False
+    body_delay_s: float = 0.0
+
+
+class _SlowBody:
+    def __init__(self, data: bytes, delay_s: float) -> None:
+        self._body = BytesBody(data)
+        self._arrival = trio.current_time() + delay_s
+
+    async def receive(self) -> bytes:
+        await trio.sleep_until(self._arrival)
+        return await self._body.receive()
 
 
 class Result(NamedTuple):
@@ -185,7 +197,8 @@ class Session:
         headers = {"content-length": str(len(request.body)), **request.headers}
 
         async def send(door: Door) -> Answer:
-            body = BytesBody(request.body)
+            delay_s = request.body_delay_s
+            body = _SlowBody(request.body, delay_s) if delay_s else BytesBody(request.body)
             return await door.send(request.method, path, headers, body, request.query, account)
 
         code, answer, started_s = UNKNOWN, Answer(), trio.current_time()

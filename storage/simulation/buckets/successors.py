@@ -18,6 +18,8 @@ from storage.simulation.machine import S3, SWIFT
 
 POLL_INTERVALS_S = (0.01, 0.05, 0.2, 0.5)
 REAPER_S_MAX = 5.0
+BODY_DELAYS_S = (0.8, 2.0, 3.0, 4.0)
+"""The first ends while the next bucket's creation still waits for such uploads."""
 
 
 class _Successors(Workload):
@@ -40,20 +42,38 @@ class RecreatedBuckets(_Successors):
     async def run_round(self) -> None:
         """Empty and delete the bucket, and usually fill a new one."""
         client = self.client
-        for (key, _), history in list(self.bucket.objects.items()):
-            if any(history.possible()):
-                await client.delete(key)
+        await self._empty()
         if client.chance(0.1):
             await client.delete_bucket()
         else:
             await self.race(client.delete_bucket, self._succeed)
 
-    async def _succeed(self) -> None:
+    async def _empty(self) -> None:
+        for (key, _), history in list(self.bucket.objects.items()):
+            if any(history.possible()):
+                await self.client.delete(key)
+
+    async def _succeed(self, key: str = "") -> None:
         for interval_s in POLL_INTERVALS_S if self.client.chance(0.8) else ():
             await trio.sleep(interval_s)
             if not await self.client.exists():
                 break
-        await self._fill()
+        await self._fill(key)
+
+
+class LateUploads(RecreatedBuckets):
+    """An upload outlasts its bucket, and the next bucket gets an object with the same key."""
+
+    plain_share = 0.7
+
+    async def run_round(self) -> None:
+        """Replace the bucket while an upload waits for its body."""
+        client = self.client
+        await self._empty()
+        key, delay_s = client.new_key(), client.choose(*BODY_DELAYS_S)
+        upload = partial(client.put, key, client.draw_headers(), delay_s)
+        await self.race(upload, client.delete_bucket, partial(self._succeed, key))
+        await client.get(key)
 
 
 class RacingCreators(RecreatedBuckets):

@@ -27,6 +27,7 @@ from storage.simulation import cli, run, sweep
 from storage.simulation.activity import RunContext
 from storage.simulation.buckets.activity import Buckets, draw_workloads
 from storage.simulation.buckets.successors import (
+    LateUploads,
     RacingCreators,
     RecreatedAccounts,
     RecreatedBuckets,
@@ -411,6 +412,7 @@ NEEDS = {
     "trusted-clock": has_fragments_and_wrong_clocks,
     "purged-successor": partial(has_workload, RecreatedBuckets),
     "purging-creation": partial(has_workload, RacingCreators),
+    "late-upload": partial(has_workload, LateUploads),
     "unnoticed-restore": restores_a_site,
 }
 """Seeds without these are not started, to save time. They count as runs that found nothing."""
