@@ -25,7 +25,7 @@ VERSIONING: Final = "x-s3-versioning"
 VERSIONS_LOCATION: Final = "x-versions-location"
 HISTORY_LOCATION: Final = "x-history-location"
 """In a container's metadata: the container to which Swift copies an object before replacing it."""
-VERSIONING_KEYS: Final = frozenset((VERSIONING, VERSIONS_LOCATION, HISTORY_LOCATION))
+ARCHIVE_KEYS: Final = (VERSIONS_LOCATION, HISTORY_LOCATION)
 BUCKET_OWNER: Final = "x-s3-owner"
 """In a container's metadata: it owns its bucket name. The value is the owner's user name."""
 TIMES: Final = "x-atoll-times"
@@ -178,10 +178,6 @@ class ContainerRecord(NamedTuple):
         values = visible(self.metadata)
         values.pop(NAMING, None)
         return values
-
-    def has_switched_versioning(self, since: bytes) -> bool:
-        """Return whether any kind of versioning was switched on or off after a time."""
-        return any(self.metadata[key][1] > since for key in VERSIONING_KEYS if key in self.metadata)
 
     def is_same_generation(self, other: ContainerRecord) -> bool:
         """Return whether another record is of this container, not of an earlier or later one."""

@@ -14,13 +14,13 @@ that long.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Mapping
 from typing import Final
 
 import trio
 
 from atoll.branch import Branch
-from storage.model.container import VERSIONING, VERSIONING_KEYS, ContainerRecord
+from storage.model.container import ARCHIVE_KEYS, VERSIONING, ContainerRecord
 from storage.model.errors import ContainerMissingError, UnavailableError
 from storage.model.reserved import is_reserved
 from storage.proxy.agreement.container_registers import ContainerRegisters
@@ -73,27 +73,32 @@ class WriteLeases:
         if found is None or found.id != container.id:
             _GONE.reached()
             raise ContainerMissingError(f"{container.name} was deleted")
-        if found.changed > container.changed and found.has_switched_versioning(container.changed):
+        if found.changed > container.changed and _has_switched(container, found):
             _SWITCHED.reached()
             raise UnavailableError(f"the versioning of {container.name} was switched meanwhile")
 
     def term_after_deletion_s(self) -> float:
-        """Return how long after a container's deletion its successor must wait to be created.
+        """Return how long after a container's deletion its successor must wait to be created."""
+        return 0.0 if self._has_one_device() else self._term_by_all_clocks_s()
 
-        By then, even the slowest clock is ahead of all timestamps that the old container has got.
-        """
-        if self._has_one_device():
-            return 0.0
+    def term_after_update_s(self, values: Mapping[str, str]) -> float:
+        """Return how long a change of a container's metadata must wait to be acknowledged."""
+        if any(map(values.get, ARCHIVE_KEYS)):  # devices know nothing of Swift's archives
+            return self._term_by_all_clocks_s()
+        return TERM_S if VERSIONING in values and not self._has_one_device() else 0.0
+
+    def _term_by_all_clocks_s(self) -> float:
+        """Return a wait after which every clock is ahead of the timestamps of outdated writes."""
         # A node whose clock differs from a majority's by more than the drift draws no timestamps.
         return TERM_S + self._time.spread_s(2 * self._clock.drift_ms_max / 1000)
 
-    def term_after_update_s(self, keys: Iterable[str]) -> float:
-        """Return how long a change of these metadata keys must wait to be acknowledged."""
-        switched = VERSIONING_KEYS.intersection(keys)
-        if not switched or (switched == {VERSIONING} and self._has_one_device()):
-            return 0.0
-        return TERM_S
-
     def _has_one_device(self) -> bool:
-        """If so, it refuses a record together with its row; but not because of Swift's archives."""
+        """Return whether every record is committed with its row, and so is refused with it."""
         return len(self._replicas) == 1
+
+
+def _has_switched(known: ContainerRecord, later: ContainerRecord) -> bool:
+    """Return whether versioning was switched, or another archive was set, between two records."""
+    before, after = known.values, later.values
+    has_new_archive = any(key in after and after[key] != before.get(key) for key in ARCHIVE_KEYS)
+    return has_new_archive or later.versioned_since > known.changed

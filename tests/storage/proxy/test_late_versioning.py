@@ -5,9 +5,13 @@ from contextlib import suppress
 import pytest
 import trio
 
+from storage.model.container import VERSIONS_LOCATION
+from storage.model.errors import UnavailableError
+from storage.proxy.agreement.voters import Voters
 from tests.distinct import distinct_bytes
+from tests.storage.memory_store import BytesBody, memory_store
 from tests.storage.pauses import paused, slow_body
-from tests.storage.proxy.test_recreated_containers import name_apart_from_rows
+from tests.storage.proxy.test_recreated_containers import PLAIN, Race, name_apart_from_rows
 from tests.storage.s3.s3_harness import ApiError, s3_api
 from tests.storage.swift.swift_harness import swift_api
 from tests.storage.swift.test_swift_bulk import archive
@@ -98,9 +102,10 @@ async def test_a_slow_request_does_not_skip_swifts_archive(
         async def replace():
             if is_archive:
                 data = archive(("first", b"file"), (key, b"late"))
-                await slow(
-                    "PUT", BUCKET, query="extract-archive=tar", body=[data[:1024], data[1024:]]
-                )
+                pieces = [data[:1024], data[1024:]]
+                response = await slow("PUT", BUCKET, query="extract-archive=tar", body=pieces)
+                assert b"Files Created: 1" in response.body
+                assert f"{key}, 503".encode() in response.body
             else:
                 assert (await slow("PUT", BUCKET, key, body=[b"la", b"te"])).status == 503
 
@@ -109,3 +114,35 @@ async def test_a_slow_request_does_not_skip_swifts_archive(
             assert (await quick("POST", BUCKET, **{flag: "older"})).status == 204
             assert (await quick("PUT", BUCKET, key, body=b"kept")).status == 201
         assert (await quick("GET", BUCKET, key)).body == b"kept"
+
+
+@pytest.mark.parametrize("archive_name", ["older", ""], ids=["repeated", "removed"])
+async def test_other_changes_of_swifts_archive_refuse_nothing(archive_name, autojump_clock):
+    async with swift_api() as swift:
+        slow, quick = swift.client("test:tester"), swift.client("test:tester")
+        await quick("PUT", "older")
+        await quick("PUT", BUCKET, x_versions_location="older")
+
+        async def upload():
+            assert (await slow("PUT", BUCKET, "key", body=[b"la", b"te"])).status == 201
+
+        async with slow_body(upload, slow, piece=1):
+            assert (await quick("PUT", BUCKET, x_versions_location=archive_name)).status == 202
+            await trio.sleep(5)
+
+
+async def test_a_delayed_write_from_a_fast_clock_loses_once_an_archive_is_set(autojump_clock):
+    async with memory_store(devices=9, replicas=3) as memory:
+        race = Race(memory, ahead_s=5)
+        await race.create()
+
+        async def write_late():
+            with pytest.raises(UnavailableError):
+                await race.late.put_object(
+                    race.old, race.name, PLAIN, BytesBody(b"late"), size_bytes=4
+                )
+
+        async with paused(write_late, Voters, "write"):
+            await race.store.update_container("a", "c", {VERSIONS_LOCATION: "older"})
+            await race.put_newer()
+        await race.check()

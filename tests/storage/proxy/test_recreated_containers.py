@@ -82,6 +82,9 @@ class Race:
         with patch.object(self.store.containers, "_let_leases_run_out"):  # another client's wait
             await self.store.delete_container("a", "c")
         await self.store.create_container("a", "c", {})
+        await self.put_newer(size_bytes)
+
+    async def put_newer(self, size_bytes=100):
         self.new, self.data = await self.store.container("a", "c"), distinct_bytes(size_bytes)
         body = BytesBody(self.data)
         await self.store.put_object(self.new, self.name, PLAIN, body, size_bytes=size_bytes)
