@@ -17,6 +17,8 @@ from storage.model.link import is_link, is_static
 from storage.model.object import ObjectRecord
 from storage.model.swift_times import http_date, whole_seconds
 from storage.proxy.content.reading import ObjectContent
+from storage.proxy.content.self_copy import StaleCopyError, guard_self_copy, is_at
+from storage.proxy.engine import Condition
 from storage.swift.access.authorization import Permission
 from storage.swift.access.gate import Gate
 from storage.swift.access.intents import GET_OBJECT, Intent, for_version, write_intent
@@ -146,29 +148,47 @@ class Copies:
         check_manifest(request.headers)
         for _ in range(LOOKS_MAX):
             found = await self._look(request, source)
-            if is_link(found.record):
-                return await self._copy_link(request, source, found.record, place)
-            if is_static(found.record) and asks_for_manifest(request):
-                return await self._copy_manifest(request, source, found, place)
-            refuse_target(request.headers)
-            record = found.record
-            shown = object_headers(record)
-            status = read_status(_on_source(request.headers), record)
-            if status is not None:
-                return Response(status, shown)
-            selection = await self._select(request, found.container, record)
-            if selection is None:
-                return unsatisfiable(record, shown)
-            if is_static(record):
-                await self._objects.static.check_readable(
-                    request.caller, found.container, record, selection
-                )
             try:
-                copy = await self._store(request.headers, found, selection, place)
+                response = await self._copy_found(request, source, found, place)
+            except StaleCopyError:
+                continue
             except ObjectMissingError:
-                continue  # it was replaced in the meantime
-            return created(copy, *new_version_headers(copy), *_told(source, record, copy))
+                if is_at(found.named, place.container, place.name):
+                    continue  # its manifest was replaced in the meantime
+                raise
+            if response is not None:
+                return response
         raise UnavailableError(f"{source.name}: replaced again and again")
+
+    async def _copy_found(
+        self, request: Request, source: _Place, found: ObjectContent, place: _Place
+    ) -> Response | None:
+        """Make one attempt at a copy; return None if the data was replaced in the meantime."""
+        record = found.record
+        read = (found.named, record) if source.version is None else ()
+        asked = write_condition(_on_place(request.headers))
+        condition = guard_self_copy(place.container, place.name, read, asked)
+        if is_link(record):
+            return await self._copy_link(request, source, record, place, condition)
+        if is_static(record) and asks_for_manifest(request):
+            return await self._copy_manifest(request, source, found, place, condition)
+        refuse_target(request.headers)
+        shown = object_headers(record)
+        status = read_status(_on_source(request.headers), record)
+        if status is not None:
+            return Response(status, shown)
+        selection = await self._select(request, found.container, record)
+        if selection is None:
+            return unsatisfiable(record, shown)
+        if is_static(record):
+            await self._objects.static.check_readable(
+                request.caller, found.container, record, selection
+            )
+        try:
+            copy = await self._store(request.headers, found, selection, place, condition)
+        except ObjectMissingError:
+            return None
+        return created(copy, *new_version_headers(copy), *_told(source, record, copy))
 
     async def _select(
         self, request: Request, container: ContainerRecord, record: ObjectRecord
@@ -180,7 +200,12 @@ class Copies:
         return select_asked(request.headers, record, self._random)
 
     async def _copy_manifest(
-        self, request: Request, source: _Place, found: ObjectContent, place: _Place
+        self,
+        request: Request,
+        source: _Place,
+        found: ObjectContent,
+        place: _Place,
+        condition: Condition | None,
     ) -> Response:
         """Store a copy of a static large object's manifest, checked for the new place and user."""
         container, record = found.container, found.record
@@ -190,14 +215,18 @@ class Copies:
         manifest = await self._objects.static.manifest(container, record)
         pieces = parse_pieces(raw_json(manifest), (place.container.name, place.name))
         headers = copied_headers(request.headers, record, encode(record.content_type))
-        condition = write_condition(_on_place(request.headers))
         response = await self._uploads.answer(
             request, place.container, place.name, pieces, headers, condition
         )
         return response._replace(headers=[*response.headers, *_told(source, record, record)])
 
     async def _copy_link(
-        self, request: Request, source: _Place, record: ObjectRecord, place: _Place
+        self,
+        request: Request,
+        source: _Place,
+        record: ObjectRecord,
+        place: _Place,
+        condition: Condition | None,
     ) -> Response:
         """Store a copy of a symbolic link; without an account it refers to its new account."""
         status = read_status(_on_source(request.headers), record)
@@ -205,7 +234,6 @@ class Copies:
             return Response(status, object_headers(record) + link_headers(record))
         headers = copied_headers(request.headers, record, encode(record.content_type))
         headers = {**copied_link_headers(record), **headers}
-        condition = write_condition(_on_place(request.headers))
         copy = await self._objects.create_link(
             request, place.container, place.name, headers, condition
         )
@@ -217,6 +245,7 @@ class Copies:
         original: ObjectContent,
         selection: Selection,
         place: _Place,
+        condition: Condition | None,
     ) -> ObjectRecord:
         if selection.length_bytes > self._size_bytes_max:
             raise SwiftError(413)
@@ -235,7 +264,7 @@ class Copies:
                 PayloadBody(pieces),
                 size_bytes=selection.length_bytes,
                 etag=md5 or announced_etag(headers),
-                condition=write_condition(_on_place(headers)),
+                condition=condition,
             )
 
 

@@ -10,6 +10,7 @@ from storage.model.container import ContainerRecord
 from storage.model.dates import iso
 from storage.model.errors import ObjectMissingError, UnavailableError
 from storage.model.object import ObjectRecord
+from storage.proxy.content.self_copy import StaleCopyError, guard_self_copy, is_at
 from storage.proxy.engine import Attributes
 from storage.proxy.multipart.checksums import ChecksumAlgorithm
 from storage.s3.access.granting import Granting
@@ -84,8 +85,9 @@ class Copies:
             for _ in range(LOOKS_MAX):
                 source = await self._sources.find(request)
                 try:
-                    record = await self._store(request, source, announce)
-                except ObjectMissingError:
+                    source, read = await self._with_records(request, source)
+                    record = await self._store(request, source, read, announce)
+                except (ObjectMissingError, StaleCopyError):
                     if request.is_started:
                         break  # its headers describe this attempt
                     continue  # replaced since it was found
@@ -96,7 +98,29 @@ class Copies:
 
         return await answer_slowly(request, work)
 
-    async def _store(self, request: Request, source: Source, announce: Announce) -> ObjectRecord:
+    async def _with_records(
+        self, request: Request, source: Source
+    ) -> tuple[Source, list[ObjectRecord]]:
+        """Return the source to copy, and the records that `guard_self_copy` needs.
+
+        Raises:
+            StaleCopyError: the source was a symlink, and has been deleted.
+        """
+        container, key = request.existing, request.key
+        if source.named.version is not None:
+            return source, []
+        if not _is_itself(source, container, key) or is_at(source.record, container, key):
+            return source, [source.record]
+        # A source has only the record of a symlink's target. The link is read before it is
+        # followed again, so that the guard notices any change in between.
+        link = await self._engine.object(container, key)
+        if link is None:
+            raise StaleCopyError(key)
+        return await self._sources.find(request), [link]
+
+    async def _store(
+        self, request: Request, source: Source, read: list[ObjectRecord], announce: Announce
+    ) -> ObjectRecord:
         container, key, headers = request.existing, request.key, request.headers
         now_s = wall_s(self._clock)
         record = source.record
@@ -127,7 +151,7 @@ class Copies:
                 upload.attributes,
                 upload.body,
                 size_bytes=upload.size_bytes,
-                condition=condition,
+                condition=guard_self_copy(container, key, read, condition),
                 versioned=versioning_of(container),
                 write_id=write_id,
             )
@@ -172,6 +196,12 @@ def _replaces(headers: RequestHeaders, name: bytes, kind: str) -> bool:
     return value == b"REPLACE"
 
 
+def _is_itself(source: Source, container: ContainerRecord, key: str) -> bool:
+    """Tell whether a request names the current version of its destination as its source."""
+    named = source.named
+    return source.container.id == container.id and named.key == key and named.version is None
+
+
 def _check_purpose(
     headers: RequestHeaders, source: Source, container: ContainerRecord, key: str
 ) -> None:
@@ -180,12 +210,7 @@ def _check_purpose(
     Raises:
         S3Error: InvalidRequest.
     """
-    is_itself = (
-        source.container.id == container.id
-        and source.named.key == key
-        and source.named.version is None
-    )
-    if not is_itself or not _CHANGES.isdisjoint(headers):
+    if not _is_itself(source, container, key) or not _CHANGES.isdisjoint(headers):
         return
     if not _replaces(headers, _METADATA_DIRECTIVE, "metadata"):
         text = (

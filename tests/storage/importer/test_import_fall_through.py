@@ -57,6 +57,19 @@ async def test_reads_and_listings_include_the_source(
         await new.call("DeleteBucket")
 
 
+@pytest.mark.parametrize("is_versioned", [False, True])
+async def test_an_object_at_the_source_is_copied_onto_itself(
+    both: Migration, autojump_clock: MockClock, is_versioned: bool
+) -> None:
+    await both.create(versioned=is_versioned)
+    await both.old.put("a", b"data", Tagging="k=v")
+    await both.start()
+    new, changes = both.new, {"MetadataDirective": "REPLACE", "Metadata": {"m": "1"}}
+    await new.call("CopyObject", "a", CopySource=f"{BUCKET}/a", **changes)
+    assert (await new.get("a"), await new.tags("a")) == (b"data", ["v"])
+    assert (await new.call("HeadObject", "a"))["Metadata"] == {"m": "1"}
+
+
 async def test_conditions_and_locks_see_the_source(
     both: Migration, autojump_clock: MockClock
 ) -> None:
