@@ -13,6 +13,7 @@ from zipfile import ZipFile
 import pytest
 
 from dashboard.pages.objects.archives import paths_of
+from dashboard.store import renaming
 from dashboard.store.s3 import Bucket
 from dashboard.store.swift import Account
 
@@ -110,19 +111,59 @@ async def test_a_rename_that_would_lose_an_attribute_is_undone(small):
     assert await contents(account) == {"a": b"high"}
 
 
+def after_the_copy(monkeypatch, write):
+    """Let another client write as soon as a rename has made its copy."""
+    copy = renaming._copy
+
+    async def copy_and_write(*arguments):
+        result = await copy(*arguments)
+        await write()
+        return result
+
+    monkeypatch.setattr(renaming, "_copy", copy_and_write)
+
+
 async def test_an_object_that_changes_during_a_rename_is_kept(small, monkeypatch):
     browser, account, _ = await photos(small)
     await account.write("photos", "a", b"old", "text/plain")
-    copy = Bucket.copy
-
-    async def copy_and_overwrite(*arguments):
-        version = await copy(*arguments)
-        await account.write("photos", "a", b"new", "text/plain")
-        return version
-
-    monkeypatch.setattr(Bucket, "copy", copy_and_overwrite)
+    after_the_copy(monkeypatch, lambda: account.write("photos", "a", b"new", "text/plain"))
     (await rename(browser, "a", "b", 422)).says("the original was not deleted")
     assert await contents(account) == {"a": b"new", "b": b"old"}
+
+
+async def test_tags_that_are_set_during_a_rename_are_kept(small, monkeypatch):
+    browser, account, bucket = await photos(small)
+    await account.write("photos", "a", b"old", "text/plain")
+    after_the_copy(monkeypatch, lambda: bucket.set_tags("a", {"team": "pier"}))
+    (await rename(browser, "a", "b", 422)).says("the original was not deleted")
+    assert await bucket.tags("a") == {"team": "pier"}
+
+
+@pytest.mark.parametrize("kind", ["text/plain", "image/png"])
+async def test_an_object_that_replaces_the_copy_is_left_alone(small, monkeypatch, kind):
+    browser, account, bucket = await photos(small)
+    await account.write("photos", "a", b"old", "text/plain")
+    await bucket.set_tags("a", {"team": "pier"})
+    after_the_copy(monkeypatch, lambda: account.write("photos", "b", b"new", kind))
+    page = await rename(browser, "a", "b", 422)
+    assert await contents(account) == {"a": b"old", "b": b"new"}
+    assert await bucket.tags("b") == {}
+    page.says("was not renamed")
+
+
+@pytest.mark.parametrize("replaced", ["a", "b"])
+async def test_a_link_that_is_replaced_during_a_rename_is_kept(small, monkeypatch, replaced):
+    browser, account, _ = await photos(small)
+
+    async def link(name, target):
+        await account.write("photos", target, target.encode(), "text/plain")
+        await account.write("photos", name, b"", "", **{"x-symlink-target": f"photos/{target}"})
+
+    await link("a", "old")
+    after_the_copy(monkeypatch, lambda: link(replaced, "new"))
+    await rename(browser, "a", "b", 422)
+    expected = {"a": b"old", "b": b"old", "old": b"old", "new": b"new", replaced: b"new"}
+    assert await contents(account) == expected
 
 
 async def test_a_folder_downloads_as_a_zip(small, monkeypatch):
