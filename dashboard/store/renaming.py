@@ -122,9 +122,8 @@ async def _complete(
 
     async def require_copy() -> None:
         found = await _head(account, bucket, name)
-        if found["etag"].strip('"') != copy.etag.strip('"') or _among(found, _TARGETS) != _among(
-            original.swift, _TARGETS
-        ):
+        has_same_etag = found["etag"].strip('"') == copy.etag.strip('"')
+        if not has_same_etag or _among(found, _TARGETS) != _among(original.swift, _TARGETS):
             raise HttpError(409, f"The object was not renamed: it or {name} has just changed.")
 
     async def delete_copy() -> None:

@@ -159,13 +159,6 @@ class Bucket:
         elements = [("Tag", [("Key", name), ("Value", value)]) for name, value in tags.items()]
         await self.request("PUT", key, document("Tagging", [("TagSet", elements)]), tagging="")
 
-    async def copy(self, key: str, new_key: str, headers: Mapping[str, str]) -> str:
-        """Copy an object within the bucket, and return the copy's version id if it has one."""
-        source = {"x-amz-copy-source": quote(f"{self.name}/{key}")}
-        answer = await self.request("PUT", new_key, b"", {**headers, **source})
-        read_xml(answer, "CopyObjectResult")
-        return answer.headers.get("x-amz-version-id", "")
-
     async def uploads(self) -> list[dict[str, str]]:
         """Return the first page of incomplete multipart uploads, with URL-encoded keys."""
         answer = await self.request("GET", uploads="", **{"encoding-type": "url"})
