@@ -77,7 +77,7 @@ _PROMISED = Branch("device: what a round of agreement had overtaken was refused"
 _GOOD = Branch("device: a payload that was called damaged is good, and stayed")
 
 
-class _Place(NamedTuple):
+class _NameState(NamedTuple):
     """What a device holds of a name when a new record arrives.
 
     Attributes:
@@ -171,14 +171,14 @@ def _is_same(one: ObjectRecord, other: ObjectRecord) -> bool:
     )
 
 
-def _look(txn: Transaction, prefix: bytes, record: ObjectRecord) -> _Place:
+def _look(txn: Transaction, prefix: bytes, record: ObjectRecord) -> _NameState:
     """Read what a device holds of a name; takes two seeks if the name was never versioned."""
     standing = read_standing(txn.batch, prefix, sees_trash=False)
     head = standing.head
     if head is None and not standing.marks:
-        return _Place(standing, None, is_plain=True)
+        return _NameState(standing, None, is_plain=True)
     if head is not None and head.is_null and is_alone(txn.batch, prefix, head):
-        return _Place(standing, head if record.is_null else None, is_plain=True)
+        return _NameState(standing, head if record.is_null else None, is_plain=True)
     held = find_behind(txn.batch, prefix, head, record.version_id)
     is_plain = (
         head is None
@@ -186,10 +186,10 @@ def _look(txn: Transaction, prefix: bytes, record: ObjectRecord) -> _Place:
         and held.is_null
         and standing.marks == record_digest(prefix, held)
     )
-    return _Place(standing, held, is_plain)
+    return _NameState(standing, held, is_plain)
 
 
-def _refuse(txn: Transaction, prefix: bytes, ask: PutObject, place: _Place) -> Outcome | None:
+def _refuse(txn: Transaction, prefix: bytes, ask: PutObject, place: _NameState) -> Outcome | None:
     """Return why a record must be refused although it outranks the existing one."""
     promised = _promised_to_another(txn, prefix, ask)
     if promised is not None and not (
@@ -247,7 +247,7 @@ def _promised_to_another(
 
 
 def _refuse_client(
-    txn: Transaction, prefix: bytes, ask: PutObject, place: _Place
+    txn: Transaction, prefix: bytes, ask: PutObject, place: _NameState
 ) -> Outcome | None:
     """Return why a client's record must be refused: it is too old, or its condition fails."""
     record, (head, _, _), held = ask.record, place.standing, place.held
@@ -282,7 +282,7 @@ def _outdated(txn: Transaction, prefix: bytes, ask: PutObject, newer: bytes) -> 
     return Outcome(Status.REPLACED if was_here else Status.STALE, newer)
 
 
-def _leaves_another(txn: Transaction, prefix: bytes, ask: PutObject, place: _Place) -> bool:
+def _leaves_another(txn: Transaction, prefix: bytes, ask: PutObject, place: _NameState) -> bool:
     """Tell whether a deletion would make another version current than its listing rows say.
 
     This includes the case that somebody else deleted the version already, and a new one was added.

@@ -62,7 +62,7 @@ from storage.swift.versions.versioning import asked_version, marked_deleted, new
 _IF_NONE_MATCH = b"if-none-match"
 
 
-class _Place(NamedTuple):
+class _Address(NamedTuple):
     """The location of a source or a destination."""
 
     container: ContainerRecord
@@ -103,7 +103,7 @@ class Copies:
             raise SwiftError(412, "Destination header required")
         container = existing(request)
         version = asked_version(request, container, owner=request.is_owner)
-        source = _Place(container, request.target.object, version)
+        source = _Address(container, request.target.object, version)
         named = _named(request, "Destination", "Destination-Account")
         await self._look(request, source)  # report a missing source before missing permissions
         place = await self._place(request, named, Permission.WRITE, write_intent(request.headers))
@@ -119,11 +119,11 @@ class Copies:
         _, is_owner = await self._gate.admit(request.caller, named, Permission.READ, intent)
         version = asked_version(request, source.container, owner=is_owner)
         source = source._replace(version=version)
-        return await self._copy(request, source, _Place(existing(request), request.target.object))
+        return await self._copy(request, source, _Address(existing(request), request.target.object))
 
     async def _place(
         self, request: Request, target: Target, permission: Permission, intent: Intent
-    ) -> _Place:
+    ) -> _Address:
         """Return the location that a header names, if the caller may use it.
 
         Raises:
@@ -132,9 +132,9 @@ class Copies:
         record, _ = await self._gate.admit(request.caller, target, permission, intent)
         if record is None:
             raise SwiftError(404)
-        return _Place(record, target.object)
+        return _Address(record, target.object)
 
-    async def _look(self, request: Request, source: _Place) -> ObjectContent:
+    async def _look(self, request: Request, source: _Address) -> ObjectContent:
         """Return the data at a location; see `Objects.content`."""
         content = await self._objects.content(request, *source)
         if content is None:
@@ -143,7 +143,7 @@ class Copies:
             raise marked_deleted(content.named)
         return content
 
-    async def _copy(self, request: Request, source: _Place, place: _Place) -> Response:
+    async def _copy(self, request: Request, source: _Address, place: _Address) -> Response:
         self._objects.check_new_name(place.name)
         check_manifest(request.headers)
         for _ in range(LOOKS_MAX):
@@ -161,7 +161,7 @@ class Copies:
         raise UnavailableError(f"{source.name}: replaced again and again")
 
     async def _copy_found(
-        self, request: Request, source: _Place, found: ObjectContent, place: _Place
+        self, request: Request, source: _Address, found: ObjectContent, place: _Address
     ) -> Response | None:
         """Make one attempt at a copy; return None if the data was replaced in the meantime."""
         record = found.record
@@ -202,9 +202,9 @@ class Copies:
     async def _copy_manifest(
         self,
         request: Request,
-        source: _Place,
+        source: _Address,
         found: ObjectContent,
-        place: _Place,
+        place: _Address,
         condition: Condition | None,
     ) -> Response:
         """Store a copy of a static large object's manifest, checked for the new place and user."""
@@ -223,9 +223,9 @@ class Copies:
     async def _copy_link(
         self,
         request: Request,
-        source: _Place,
+        source: _Address,
         record: ObjectRecord,
-        place: _Place,
+        place: _Address,
         condition: Condition | None,
     ) -> Response:
         """Store a copy of a symbolic link; without an account it refers to its new account."""
@@ -244,7 +244,7 @@ class Copies:
         headers: RequestHeaders,
         original: ObjectContent,
         selection: Selection,
-        place: _Place,
+        place: _Address,
         condition: Condition | None,
     ) -> ObjectRecord:
         if selection.length_bytes > self._size_bytes_max:
@@ -291,7 +291,7 @@ def _on_place(headers: RequestHeaders) -> RequestHeaders:
     return {_IF_NONE_MATCH: value} if value.strip() == b"*" else {}
 
 
-def _told(source: _Place, original: ObjectRecord, copy: ObjectRecord) -> list[Header]:
+def _told(source: _Address, original: ObjectRecord, copy: ObjectRecord) -> list[Header]:
     """Return the headers that describe source and copy in the response."""
     return [
         (b"X-Copied-From-Account", quote_path(source.container.account)),

@@ -42,7 +42,7 @@ _BUFFERED_TIMES_MAX = 10
 _NOT_STATIC = "Not an SLO manifest"
 
 
-class _Place(NamedTuple):
+class _ObjectPath(NamedTuple):
     """The location of an object in the account, and possibly a certain version of it."""
 
     container: str
@@ -99,7 +99,7 @@ class ManifestDeletions:
                 await sweep.count(place.path.encode(), partial(self._delete_one, request, place))
         sweep.conclude()
 
-    async def _delete_one(self, request: Request, place: _Place) -> None:
+    async def _delete_one(self, request: Request, place: _ObjectPath) -> None:
         intent = DELETE_OBJECT if place.version is None else for_version(request, DELETE_OBJECT)
         container, _ = await self._admit(request, place, intent)
         if place.version is None:
@@ -107,7 +107,9 @@ class ManifestDeletions:
         else:
             await self._engine.delete_version(container, place.name, place.version)
 
-    async def _collect(self, request: Request, report: Report) -> tuple[list[_Place], list[_Place]]:
+    async def _collect(
+        self, request: Request, report: Report
+    ) -> tuple[list[_ObjectPath], list[_ObjectPath]]:
         """Return the segments of an object, and all manifests that refer to them, inner ones first.
 
         Raises:
@@ -117,9 +119,9 @@ class ManifestDeletions:
         version = None
         if request.record is not None:
             version = asked_version(request, request.record, owner=request.is_owner)
-        waiting = deque([_Place(target.container, target.object, version)])
-        segments: dict[_Place, None] = {}
-        manifests: dict[_Place, None] = {}
+        waiting = deque([_ObjectPath(target.container, target.object, version)])
+        segments: dict[_ObjectPath, None] = {}
+        manifests: dict[_ObjectPath, None] = {}
         limit = self._settings.slo_segments_max * _BUFFERED_TIMES_MAX
         while waiting:
             if len(waiting) + len(segments) > limit:
@@ -138,7 +140,7 @@ class ManifestDeletions:
             self._check_lock(record)
             manifests[place] = None
             manifest = await self._objects.static.manifest(container, record)
-            nested = {_Place(*one) for one in nested_places(manifest)}
+            nested = {_ObjectPath(*one) for one in nested_places(manifest)}
             waiting.extend(nested)
             segments |= {one: None for one in _places(manifest) if one not in nested}
         return list(segments), list(reversed(manifests))
@@ -152,7 +154,7 @@ class ManifestDeletions:
         if protects(record.system, self._objects.now_s(), bypass_governance=False):
             raise refuse("Object lock protects this object, and so its segments.", 403)
 
-    async def _find(self, request: Request, place: _Place) -> Found | None:
+    async def _find(self, request: Request, place: _ObjectPath) -> Found | None:
         target = Target(Level.OBJECT, request.target.account, place.container, place.name)
         container, _ = await self._gate.admit(request.caller, target, Permission.READ)
         if container is None:
@@ -188,10 +190,10 @@ class ManifestDeletions:
             raise SwiftError(400, "No segments may be large objects.")
         if containers:
             await self._expire(request, list(places))
-        await self._delete_one(request, _Place(container.name, name, version))
+        await self._delete_one(request, _ObjectPath(container.name, name, version))
         return page(204)
 
-    async def _expire(self, request: Request, places: list[_Place]) -> None:
+    async def _expire(self, request: Request, places: list[_ObjectPath]) -> None:
         now = str(int(self._objects.now_s()))
         container, covers_all = await self._admit(request, places[0], EXPIRE_OBJECT)
         waiting = iter(places)
@@ -219,7 +221,7 @@ class ManifestDeletions:
                 nursery.start_soon(expire_some)
 
     async def _admit(
-        self, request: Request, place: _Place, intent: Intent
+        self, request: Request, place: _ObjectPath, intent: Intent
     ) -> tuple[ContainerRecord, bool]:
         target = Target(Level.OBJECT, request.target.account, place.container, place.name)
         admission = await self._gate.admit(request.caller, target, Permission.WRITE, intent)
@@ -228,10 +230,10 @@ class ManifestDeletions:
         return admission.record, admission.covers_container
 
 
-def _places(manifest: Manifest) -> dict[_Place, None]:
+def _places(manifest: Manifest) -> dict[_ObjectPath, None]:
     """Return the locations of the objects in a manifest, in order and without duplicates."""
     return {
-        _Place(segment.container, segment.name): None
+        _ObjectPath(segment.container, segment.name): None
         for segment in manifest.segments
         if not segment.is_inline
     }

@@ -146,7 +146,7 @@ def test_only_released_classes_are_called_place():
         source.name
         for source in sources()
         for node in source.nodes
-        if isinstance(node, ast.ClassDef) and node.name == "Place"
+        if isinstance(node, ast.ClassDef) and node.name.lstrip("_") == "Place"
     }
     assert modules == {"native/volume_log.py", "net/agent/shape.py"}
 

@@ -47,7 +47,7 @@ _PROGRESS = "replication"
 log = get_logger(part="replication")
 
 
-class _Place(NamedTuple):
+class _Progress(NamedTuple):
     """The progress within a bucket.
 
     Attributes:
@@ -126,12 +126,12 @@ class ExistingObjects:
                             return
                         left.append(name)
                 if (marker, tuple(left)) != place:
-                    place = _Place(marker, tuple(left))
+                    place = _Progress(marker, tuple(left))
                     await self._keep(bucket, place)
         report.waiting += bool(left)
 
     async def _batches(
-        self, bucket: ContainerRecord, place: _Place
+        self, bucket: ContainerRecord, place: _Progress
     ) -> AsyncGenerator[tuple[Sequence[str], str | None]]:
         """Yield batches of names to send, each with the name after which to continue."""
         if place.left:
@@ -177,15 +177,15 @@ class ExistingObjects:
                 await self._replicator.fail(bucket, name, record.version_id)
                 report.failed += 1
 
-    async def _place(self, bucket: ContainerRecord) -> _Place:
+    async def _place(self, bucket: ContainerRecord) -> _Progress:
         """Return the progress in a bucket with its current rules."""
         record = await self._progress(bucket)
         if record is None or record.system.get("rules") != _rules_of(bucket):
-            return _Place("", ())
+            return _Progress("", ())
         marker = None if record.system.get("ended") else record.system.get("marker", "")
-        return _Place(marker, tuple(map(unquote, record.system.get("left", "").split())))
+        return _Progress(marker, tuple(map(unquote, record.system.get("left", "").split())))
 
-    async def _keep(self, bucket: ContainerRecord, place: _Place) -> None:
+    async def _keep(self, bucket: ContainerRecord, place: _Progress) -> None:
         container = await ensure_container(self._engine, SYSTEM_ACCOUNT, _PROGRESS)
         facts = {"rules": _rules_of(bucket), "marker": place.marker or ""}
         if place.marker is None:
