@@ -211,8 +211,8 @@ class Images(TransactionRunner[Transaction]):
     async def abandon(self, project_id: str, image_id: str) -> None:
         """Delete an image after a failed upload, unless it has data or is protected."""
         with suppress(NotFoundError, ForbiddenError):
-            if (await self.read(SYSTEM, images.row, image_id))["checksum"] is None:
-                await self.remove(project_id, image_id)
+            if await self.write(Caller(project_id=project_id), images.remove_if_empty, image_id):
+                await self.data.remove(image_id)
 
     async def locate(self, image_id: str) -> tuple[str, str] | None:
         """Return the container and name of an image, if it is in the cloud's object store."""

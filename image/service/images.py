@@ -165,6 +165,14 @@ def remove(tx: Transaction, image_id: str) -> None:
     _delete(tx, image)
 
 
+def remove_if_empty(tx: Transaction, image_id: str) -> bool:
+    """Do what `remove` does, unless the image has data; return whether it was deleted."""
+    is_empty = row(tx, image_id)["checksum"] is None
+    if is_empty:
+        remove(tx, image_id)
+    return is_empty
+
+
 def purge(tx: Transaction, project_id: str) -> list[str]:
     """Delete a project's images and memberships; return the ids of the images."""
     tx.delete(members, members.c.member_id == project_id)
