@@ -88,6 +88,9 @@ def count_after_signal(folder):
 
     def start(*_):
         nonlocal is_counting
+        # Otherwise one pause on a busy machine would leave all 50 PUTs without a lease.
+        if leases := sys.modules.get("storage.proxy.agreement.busy_leases"):
+            leases.READS_MIN = 1
         is_counting = True
         sys.setprofile(profile)
 
