@@ -57,9 +57,15 @@ def run(quick: bool) -> list[Row]:
 
 
 def overload(cloud: Cloud, size_bytes: int, duration_s: float) -> Overload:
-    """Find the peak rate of a running cloud of several nodes, and then overload it."""
+    """Find the peak rate of a running cloud of several nodes, and then overload it.
+
+    A refusal can take 30 s, so each request may need its own connection. If the machine is so fast
+    that they would run out, the size is doubled until the generator can keep its schedule.
+    """
     load = _uploads(cloud, size_bytes)
     peak_per_s = _peak_per_s(load, size_bytes, duration_s)
+    if FACTOR * peak_per_s * (WARM_UP_S + duration_s) > CONNECTIONS_MAX * len(_ports(cloud)):
+        return overload(cloud, 2 * size_bytes, duration_s)
     outcome = load(CONNECTIONS_MAX).run(FACTOR * peak_per_s, WARM_UP_S, duration_s)
     return Overload(peak_per_s, outcome)
 
