@@ -124,7 +124,8 @@ async def _complete(
         found = await _head(account, bucket, name)
         has_same_etag = found["etag"].strip('"') == copy.etag.strip('"')
         if not has_same_etag or _among(found, _TARGETS) != _among(original.swift, _TARGETS):
-            raise HttpError(409, f"The object was not renamed: it or {name} has just changed.")
+            text = f"The object was not renamed: it or {name} has just changed. A copy may remain."
+            raise HttpError(409, text)
 
     async def delete_copy() -> None:
         await require_copy()

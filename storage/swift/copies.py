@@ -14,7 +14,7 @@ from storage.model.container import ContainerRecord
 from storage.model.errors import ObjectMissingError, UnavailableError
 from storage.model.header_text import encode
 from storage.model.link import is_link, is_static
-from storage.model.object import ObjectRecord
+from storage.model.object import NULL_VERSION, ObjectRecord
 from storage.model.swift_times import http_date, whole_seconds
 from storage.proxy.content.reading import ObjectContent
 from storage.proxy.content.self_copy import StaleCopyError, guard_self_copy, is_at
@@ -165,9 +165,12 @@ class Copies:
     ) -> Response | None:
         """Make one attempt at a copy; return None if the data was replaced in the meantime."""
         record = found.record
-        read = (found.named, record) if source.version is None else ()
+        is_null = source.version == NULL_VERSION
+        read = (found.named, record) if source.version is None or is_null else ()
         asked = write_condition(_on_place(request.headers))
-        condition = guard_self_copy(place.container, place.name, read, asked)
+        condition = guard_self_copy(
+            place.container, place.name, read, asked, is_null_version=is_null
+        )
         if is_link(record):
             return await self._copy_link(request, source, record, place, condition)
         if is_static(record) and asks_for_manifest(request):

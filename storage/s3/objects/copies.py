@@ -9,7 +9,7 @@ from atoll.world import wall_s
 from storage.model.container import ContainerRecord
 from storage.model.dates import iso
 from storage.model.errors import ObjectMissingError, UnavailableError
-from storage.model.object import ObjectRecord
+from storage.model.object import NULL_VERSION, ObjectRecord
 from storage.proxy.content.self_copy import StaleCopyError, guard_self_copy, is_at
 from storage.proxy.engine import Attributes
 from storage.proxy.multipart.checksums import ChecksumAlgorithm
@@ -46,6 +46,7 @@ from storage.s3.response import Response, document
 from storage.s3.routes import Handler
 from storage.s3.services import Services
 
+_NULL = NULL_VERSION.decode()
 _METADATA_DIRECTIVE = b"x-amz-metadata-directive"
 _TAGGING_DIRECTIVE = b"x-amz-tagging-directive"
 _CHANGES = frozenset(
@@ -107,7 +108,7 @@ class Copies:
             StaleCopyError: the source was a symlink, and has been deleted.
         """
         container, key = request.existing, request.key
-        if source.named.version is not None:
+        if source.named.version not in (None, _NULL):
             return source, []
         if not _is_itself(source, container, key) or is_at(source.record, container, key):
             return source, [source.record]
@@ -151,7 +152,9 @@ class Copies:
                 upload.attributes,
                 upload.body,
                 size_bytes=upload.size_bytes,
-                condition=guard_self_copy(container, key, read, condition),
+                condition=guard_self_copy(
+                    container, key, read, condition, is_null_version=source.named.version == _NULL
+                ),
                 versioned=versioning_of(container),
                 write_id=write_id,
             )

@@ -33,7 +33,7 @@ def paused_request(api, status, *arguments, **options):
     return paused(run, api.memory.store.records.recorder, "store")
 
 
-@pytest.mark.parametrize("query", ["", "symlink=get&multipart-manifest=get"])
+@pytest.mark.parametrize("query", ["", "symlink=get&multipart-manifest=get", "version-id=null"])
 @pytest.mark.parametrize("kind", KINDS)
 async def test_an_overwrite_is_kept(api, kind, query):
     c = api.client("test:tester")

@@ -27,8 +27,13 @@ async def stored(api):
     return (await api.clients["test:tester"].request("GET", "/bucket/k")).body
 
 
-async def copy(api, **more):
-    await call(api, "CopyObject", **KEY, CopySource="bucket/k", StorageClass="STANDARD", **more)
+async def copy(api, source="bucket/k", **more):
+    await call(api, "CopyObject", **KEY, CopySource=source, StorageClass="STANDARD", **more)
+
+
+async def set_versioning(api, status):
+    versioning = {"VersioningConfiguration": {"Status": status}}
+    await call(api, "PutBucketVersioning", Bucket="bucket", **versioning)
 
 
 def paused_copy(api, error=None, **more):
@@ -45,11 +50,29 @@ def paused_copy(api, error=None, **more):
 @pytest.mark.parametrize("status", [None, "Enabled", "Suspended"])
 async def test_an_overwrite_is_kept(api, status):
     if status:
-        versioning = {"VersioningConfiguration": {"Status": status}}
-        await call(api, "PutBucketVersioning", Bucket="bucket", **versioning)
+        await set_versioning(api, status)
     async with paused_copy(api):
         await call(api, "PutObject", **KEY, Body=b"new")
     assert await stored(api) == b"new"
+
+
+@pytest.mark.parametrize("statuses", [(), ("Suspended",), ("Enabled", "Suspended")])
+async def test_a_copy_of_the_null_version_keeps_an_overwrite(api, statuses):
+    for status in statuses:
+        await set_versioning(api, status)
+        if status == "Enabled":
+            await call(api, "PutObject", **KEY, Body=b"hides the null version")
+    async with paused_copy(api, source="bucket/k?versionId=null"):
+        await call(api, "PutObject", **KEY, Body=b"new")
+    assert await stored(api) == b"new"
+
+
+@pytest.mark.parametrize("operation", ["PutObject", "DeleteObject"])
+async def test_a_copy_restores_a_hidden_null_version(api, operation):
+    await set_versioning(api, "Enabled")
+    await call(api, operation, **KEY)
+    await copy(api, "bucket/k?versionId=null")
+    assert await stored(api) == OLD
 
 
 async def test_new_tags_are_kept(api):
@@ -74,7 +97,6 @@ async def test_the_conditions_of_the_client_still_apply(api, condition):
 
 
 async def test_an_object_that_replaces_a_link_is_kept(api):
-
     await call(api, "PutObject", Bucket="bucket", Key="target", Body=OLD)
     store = api.memory.store
     link = Attributes("", {}, {TARGET: "bucket/target"})
