@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from functools import partial
 from math import inf
 from typing import Any
@@ -11,14 +12,14 @@ import trio
 from storage.simulation.activity import SEED_MIN, RunContext
 from storage.simulation.buckets.client import POLICY
 from storage.simulation.buckets.history import Write
-from storage.simulation.buckets.session import NO_BUCKET, Request
+from storage.simulation.buckets.session import NO_BUCKET, GaveUpError, Request
 from storage.simulation.buckets.workload import Workload
 from storage.simulation.faults import CREATION_STALLS, DELETION_STALLS
 from storage.simulation.machine import S3, SWIFT
 
 POLL_INTERVALS_S = (0.01, 0.05, 0.2, 0.5)
 REAPER_S_MAX = 5.0
-BODY_DELAYS_S = (0.8, 2.0, 3.0, 4.0)
+BODY_DELAYS_S = (0.9, 2.0, 3.0, 4.0)
 """The first ends while the next bucket's creation still waits for such uploads."""
 
 
@@ -53,27 +54,36 @@ class RecreatedBuckets(_Successors):
             if any(history.possible()):
                 await self.client.delete(key)
 
-    async def _succeed(self, key: str = "") -> None:
+    async def _succeed(self) -> None:
         for interval_s in POLL_INTERVALS_S if self.client.chance(0.8) else ():
             await trio.sleep(interval_s)
             if not await self.client.exists():
                 break
-        await self._fill(key)
+        await self._fill()
 
 
 class LateUploads(RecreatedBuckets):
-    """An upload outlasts its bucket, and the next bucket gets an object with the same key."""
+    """Uploads outlast their bucket, and the next bucket gets objects with the same keys."""
 
     plain_share = 0.7
 
     async def run_round(self) -> None:
-        """Replace the bucket while an upload waits for its body."""
+        """Replace the bucket while uploads wait for their bodies."""
         client = self.client
         await self._empty()
-        key, delay_s = client.new_key(), client.choose(*BODY_DELAYS_S)
-        upload = partial(client.put, key, client.draw_headers(), delay_s)
-        await self.race(upload, client.delete_bucket, partial(self._succeed, key))
-        await client.get(key)
+        delays_s = {client.new_key(): delay_s for delay_s in BODY_DELAYS_S}
+        uploads = [partial(client.put, key, {}, delay_s) for key, delay_s in delays_s.items()]
+        await self.race(*uploads, partial(self._replace, list(delays_s)))
+        for key in delays_s:
+            await client.get(key)
+
+    async def _replace(self, keys: list[str]) -> None:
+        client = self.client
+        await trio.sleep(0.25)  # so that the uploads have found the old bucket
+        with suppress(GaveUpError):
+            await client.delete_bucket()
+        await client.create_bucket()
+        await self.race(*(partial(self.write, key, client.draw_headers()) for key in keys))
 
 
 class RacingCreators(RecreatedBuckets):
