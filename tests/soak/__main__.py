@@ -47,12 +47,15 @@ def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m tests.soak", description=__doc__)
     parser.add_argument("--seed", type=int, default=1, help="default: 1")
     parser.add_argument("--minutes", type=int, default=60, help="default: 60; 0 is one round")
+    parser.add_argument("--rounds", type=int, default=1, help="at least this many; default: 1")
     parser.add_argument("--events", nargs="+", choices=EVENTS, default=list(EVENTS))
     parser.add_argument("--output", type=Path, help="a new folder; default: build/soak/SEED-TIME")
     options = parser.parse_args()
     options.output = options.output or Path(time.strftime(f"build/soak/{options.seed}-%m%d-%H%M%S"))
     if options.minutes < 0:
         parser.error("--minutes must not be negative")
+    if options.rounds < 1:
+        parser.error("--rounds must be positive")
     if options.output.exists():
         parser.error(f"{options.output} exists already")
     if os.geteuid():
@@ -62,15 +65,15 @@ def parse_options() -> argparse.Namespace:
     return options
 
 
-def run(soak: Soak, names: list[str], duration_s: float) -> None:
-    """A round has each event once. The first one is completed however long it takes."""
-    monitor, is_first = soak.monitor, True
+def run(soak: Soak, names: list[str], duration_s: float, rounds_min: int) -> None:
+    """A round has each event once. The first ones are completed however long they take."""
+    monitor, rounds = soak.monitor, 0
     for step in (soak.start, soak.upgrade, soak.add_features):
         with monitor.phase(step.__name__):
             step()
-    while is_first or monitor.now_s() < duration_s:
+    while rounds < rounds_min or monitor.now_s() < duration_s:
         for name in soak.random.sample(names, len(names)):
-            if is_first or monitor.now_s() < duration_s:
+            if rounds < rounds_min or monitor.now_s() < duration_s:
                 with monitor.phase(name):
                     EVENTS[name](soak)
                     soak.expect_health(health.HEALTHY)
@@ -80,7 +83,7 @@ def run(soak: Soak, names: list[str], duration_s: float) -> None:
                 time.sleep(REST_S)
         with monitor.phase("verify"):
             soak.verify()
-        is_first = False
+        rounds += 1
     with soak.tasks.paused("monitor"):
         soak.observe()
     with monitor.phase("time limits"):
@@ -109,7 +112,7 @@ def main() -> int:
                 try:
                     with Tasks() as tasks:
                         soak = Soak(cluster, tasks, monitor, folder, options.seed)
-                        run(soak, options.events, 60 * options.minutes)
+                        run(soak, options.events, 60 * options.minutes, options.rounds)
                 finally:
                     save_status(cluster, output / "status.json")
         except (Exception, KeyboardInterrupt) as error:

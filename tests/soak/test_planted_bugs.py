@@ -40,20 +40,36 @@ def free_bytes(self, path):
 
 RealDisk.free_bytes = free_bytes
 """
+# It begins after the first measurement, whose time depends on the machine.
+SLOWDOWN = """
+from pathlib import Path
+import trio
+from storage.proxy.listings.shards import ShardReader
+
+entries, timeline = ShardReader.entries, Path(__file__).parent / "output/timeline.txt"
+
+async def slower_entries(*arguments):
+    if "latency of listing" in timeline.read_text():
+        await trio.sleep(0.02)
+    return await entries(*arguments)
+
+ShardReader.entries = slower_entries
+"""
 
 
 @pytest.mark.parametrize(
-    ("bug", "message"),
+    ("bug", "duration", "message"),
     [
-        (WRONG_BYTE, "volume restored: .* Pattern verification failed"),
-        (DESCRIPTOR_LEAK, "descriptors of .* kept growing"),
+        (WRONG_BYTE, ("--minutes=10",), "volume restored: .* Pattern verification failed"),
+        (DESCRIPTOR_LEAK, ("--minutes=10",), "descriptors of .* kept growing"),
+        (SLOWDOWN, ("--minutes=0", "--rounds=2"), "latency of listing has grown"),
     ],
-    ids=["byte", "leak"],
+    ids=["byte", "leak", "slowdown"],
 )
-def test_a_planted_bug_is_found(tmp_path, bug, message):
+def test_a_planted_bug_is_found(tmp_path, bug, duration, message):
     (tmp_path / "sitecustomize.py").write_text(bug)
     output = tmp_path / "output"
-    options = "--minutes", "10", "--events", "restore_backups", "--output", output
+    options = *duration, "--events", "restore_backups", "--output", output
     with TemporaryDirectory() as disks:
         environment = os.environ | {"PYTHONPATH": str(tmp_path), "TMPDIR": disks}
         command = [sys.executable, "-m", "tests.soak", *options]
