@@ -6,14 +6,19 @@ import re
 from typing import NamedTuple
 from urllib.parse import unquote
 
-from storage.model.container import HISTORY_LOCATION, VERSIONS_LOCATION, ContainerRecord
+from storage.model.container import (
+    ARCHIVE_KEYS,
+    HISTORY_LOCATION,
+    VERSIONS_LOCATION,
+    ContainerRecord,
+)
 from storage.model.imports import foreign_write_id
 from storage.model.object import NULL_VERSION
 from storage.swift.response import SwiftError
 
 VERSIONS = VERSIONS_LOCATION
 HISTORY = HISTORY_LOCATION
-FLAGS = (VERSIONS, HISTORY)
+FLAGS = ARCHIVE_KEYS
 _VERSION_ID = re.compile(rb"[0-9a-f]{24}")
 _OTHER_ID = re.compile(rb"[0-9]+(\.[0-9]+(_[0-9a-f]+)?)?")
 _NO_VERSION = b"\0" * 12
