@@ -14,6 +14,7 @@ from atoll.world import wall_s
 from atoll.world.simulated import SimulatedClock
 from storage.model.container import VERSIONING
 from storage.model.errors import ContainerMissingError, OutcomeUnknownError
+from storage.model.row import STORAGE_CLASS
 from storage.model.timestamp import HybridClock, process_id
 from storage.proxy.agreement.request_scope import RequestScope, request_scope
 from storage.proxy.agreement.voters import Voters
@@ -113,6 +114,19 @@ async def test_a_slow_upload_is_refused(racing, size_bytes, autojump_clock):
         async with paused(race.put(body, size_bytes), body, "receive"):
             await race.create_again(size_bytes)
     assert race.error is ContainerMissingError
+
+
+async def test_a_slow_upload_to_a_storage_class_is_refused(autojump_clock):
+    policies = ("hot=3", "cold=3,class=GLACIER")
+    async with memory_store(devices=9, replicas=3, policies=policies) as memory:
+        race, body = Race(memory, ahead_s=0), BytesBody(distinct_bytes(20_000, "late"))
+        await race.create()
+        cold = Attributes("", {}, {STORAGE_CLASS: "GLACIER"})
+        upload = race.request(race.late.put_object, cold, body, size_bytes=20_000)
+        async with paused(upload, body, "receive"):
+            await race.create_again()
+        await race.check()
+        assert race.error is ContainerMissingError
 
 
 @pytest.mark.parametrize("versioned", [Versioning.ENABLED, Versioning.SUSPENDED])
