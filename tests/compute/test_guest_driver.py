@@ -257,13 +257,16 @@ async def test_a_guest_moves_with_all_that_it_was_given(rig: Rig) -> None:
 
 @pytest.mark.parametrize("rig", [QEMU], indirect=True)
 async def test_a_guest_pauses_for_its_migration_if_qemu_would_miss_its_writes(rig: Rig) -> None:
-    one = guest(rig.new_disk())
+    one = guest(rig.new_disk(boots=True))
     out, into = (Buffered(SocketEnd(end)) for end in trio.socket.socketpair())
     async with rig.open() as source, aclosing(out), aclosing(into):
         host = await source.describe()
         is_affected = host.accelerator == "tcg" and host.version < 9_000_000
         await source.start(CLOUD, one, {}, bytes(4096))
         await source.resume(one.id)
+        # Unused memory nearly fits into the sockets. QEMU would then begin the last stage of the
+        # migration, in which its monitor does not answer until the rest has been read.
+        await has_booted(source, one.id)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(source.send, one.id, out)
             for _ in range(3):
