@@ -151,7 +151,9 @@ async def prepare_bucket(
             await configurations.delete(container, key.removeprefix(DOCUMENT))
         await audit(job.account, _configured("bucket", path, [key]))
     if baseline:
-        await engine.update_container(job.account, name, {BASELINE: baseline})
+        await engine.update_container(
+            job.account, name, {BASELINE: baseline}, container.is_same_generation
+        )
     if job.source.kind == "s3" and not is_marked(container):
         try:
             await BucketNames(engine).take(name, job.account, owner)

@@ -352,7 +352,9 @@ class Operations:
         for container in containers:
             with suppress(ContainerMissingError):
                 values = {IMPORT: "", BASELINE: ""}
-                await self.store.update_container(container.account, container.name, values)
+                await self.store.update_container(
+                    container.account, container.name, values, container.is_same_generation
+                )
         for container_id in {*job.containers.values(), *(one.id.hex() for one in containers)}:
             await DeletionLog(self.store).clear(container_id)
             await UnlistedKeys(self.store).clear(container_id)

@@ -292,4 +292,6 @@ async def stop_falling_through(
     if link is not None and (link.falls_through or link.is_copied):
         values = link._replace(falls_through=False, is_copied=is_copied).values()
         with suppress(ContainerMissingError):
-            await store.update_container(container.account, container.name, values)
+            await store.update_container(
+                container.account, container.name, values, container.is_same_generation
+            )

@@ -91,6 +91,7 @@ class IfTags(NamedTuple):
 
 
 ContainerCondition = Callable[[ContainerRecord], bool]
+ContainerCheck = Callable[[ContainerRecord], None]
 
 
 def if_unchanged(write_id: bytes) -> Condition:
@@ -308,7 +309,12 @@ class Engine(Protocol):
         """
 
     async def create_container(
-        self, account: str, container: str, values: Mapping[str, str], policy: int | None = None
+        self,
+        account: str,
+        container: str,
+        values: Mapping[str, str],
+        policy: int | None = None,
+        check_existing: ContainerCheck | None = None,
     ) -> bool:
         """Create a container (and its account), or merge metadata into the existing one.
 
@@ -317,6 +323,7 @@ class Engine(Protocol):
             container: its name.
             values: metadata.
             policy: number of the storage policy for a new container; None for the default.
+            check_existing: gets the record of an existing container, and raises to leave it as is.
 
         Returns:
             Whether it was created.
@@ -330,6 +337,11 @@ class Engine(Protocol):
         only_if: ContainerCondition | None = None,
     ) -> None:
         """Merge metadata into a container. An empty value removes its name.
+
+        Args:
+            only_if: gets the record that would be replaced, and may raise its own error. A caller
+                that decided on an earlier record needs it, because other requests may have changed
+                the container, or replaced it with a new one.
 
         Raises:
             ContainerMissingError: there is none, or `only_if` refused its current record.

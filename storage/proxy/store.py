@@ -36,6 +36,7 @@ from storage.proxy.engine import (
     Body,
     BytesBody,
     Condition,
+    ContainerCheck,
     ContainerCondition,
     Deletion,
     Lookup,
@@ -222,7 +223,12 @@ class Store:
         return await self.containers.version_counters(container)
 
     async def create_container(
-        self, account: str, container: str, values: Mapping[str, str], policy: int | None = None
+        self,
+        account: str,
+        container: str,
+        values: Mapping[str, str],
+        policy: int | None = None,
+        check_existing: ContainerCheck | None = None,
     ) -> bool:
         """Create a container and, where it is missing, its account."""
         await self.check_writable(account)
@@ -231,7 +237,9 @@ class Store:
             policy = self.policies.default.number
         is_bucket = not is_reserved(account) and not is_reserved(container)
         by_id = is_bucket and self.features.is_active(BUCKET_IDS)
-        return await self.containers.create(account, container, values, policy, names_by_id=by_id)
+        return await self.containers.create(
+            account, container, values, policy, check_existing, names_by_id=by_id
+        )
 
     async def update_container(
         self,

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 
 from atoll.aws.xml import document
 from storage.model.errors import ContainerMissingError, UnavailableError
-from storage.proxy.engine import Engine
+from storage.proxy.engine import ContainerCheck, Engine
 from storage.s3.configuration import Configurations, pointer_of
 from storage.s3.errors import S3Error
 from storage.s3.lifecycle.document import ROOT
@@ -43,7 +43,13 @@ class BucketDefaults:
             await Configurations(self._engine).put(bucket, LIFECYCLE, rules)
 
     async def create_container(
-        self, account: str, name: str, user: str, values: Mapping[str, str], policy: int | None
+        self,
+        account: str,
+        name: str,
+        user: str,
+        values: Mapping[str, str],
+        policy: int | None,
+        check_existing: ContainerCheck | None = None,
     ) -> bool:
         """Create a container for Swift, as `Engine.create_container` does.
 
@@ -56,9 +62,11 @@ class BucketDefaults:
             or await self._engine.container(account, name) is not None
             or await self._names.is_others(name, account)
         ):
-            return await self._engine.create_container(account, name, values, policy)
+            return await self._engine.create_container(
+                account, name, values, policy, check_existing
+            )
         if not await self._engine.create_container(
-            account, name, {**self.values, **values}, policy
+            account, name, {**self.values, **values}, policy, check_existing
         ):
             return False
         await self.add_rule(account, name)

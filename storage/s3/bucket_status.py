@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping
 
 from atoll.aws.xml import Element
+from storage.model.container import ContainerRecord
 from storage.s3.bucket_details import history_headers
 from storage.s3.documents import allow_only, parse_document, read_body
 from storage.s3.errors import S3Error
@@ -18,6 +19,10 @@ from storage.s3.routes import Handler
 from storage.s3.services import Services
 
 _NO_MFA = "MfaDelete needs a device that only AWS gives out"
+_HAS_LOCK = (
+    "An Object Lock configuration is present on this bucket, so the versioning state cannot be "
+    "changed."
+)
 
 
 def handlers(services: Services) -> Mapping[str, Handler]:
@@ -76,13 +81,14 @@ class BucketStatus:
             raise S3Error("IllegalVersioningConfigurationException")
         if status not in (ON, "Suspended"):
             raise S3Error("MalformedXML")
-        if status != ON and record.values.get(OBJECT_LOCK) == ON:
-            message = (
-                "An Object Lock configuration is present on this bucket, so the versioning state "
-                "cannot be changed."
-            )
-            raise S3Error("InvalidBucketState", message)
-        await self._engine.update_container(record.account, record.name, {VERSIONING: status})
+
+        def allows(current: ContainerRecord) -> bool:
+            if status != ON and current.values.get(OBJECT_LOCK) == ON:
+                raise S3Error("InvalidBucketState", _HAS_LOCK)
+            return record.is_same_generation(current)
+
+        values = {VERSIONING: status}
+        await self._engine.update_container(record.account, record.name, values, allows)
         return Response(200)
 
     async def payer(self, request: Request) -> Response:

@@ -79,7 +79,9 @@ async def _provide(services: Services, owner: Identity, name: str, access: str) 
         return
     else:
         await publisher.put_policy(bucket, _policy(name, access))
-    await services.engine.update_container(owner.account, name, {_APPLIED: access})
+    await services.engine.update_container(
+        owner.account, name, {_APPLIED: access}, bucket.is_same_generation
+    )
 
 
 def _policy(name: str, access: str) -> bytes:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 
 from storage.model.container import ContainerRecord
 from storage.model.errors import ContainerNotEmptyError
@@ -86,12 +87,15 @@ class Containers:
         changes |= await self._prepare_acls(request, changes)
         await self._announce(target, changes)
         account, name = target.account, target.container
+        check = partial(self._check_again, request)
         # These choose the container's versioning, or cannot be combined with it.
         if request.identity is None or any(map(changes.get, (VERSIONING, SYNC_TO, *FLAGS))):
-            created = await self._engine.create_container(account, name, changes, policy)
+            created = await self._engine.create_container(account, name, changes, policy, check)
         else:
             user = request.identity.user
-            created = await self._defaults.create_container(account, name, user, changes, policy)
+            created = await self._defaults.create_container(
+                account, name, user, changes, policy, check
+            )
         await self._announce(target, changes)
         return page(201 if created else 202)
 
@@ -100,8 +104,13 @@ class Containers:
         changes = self._changes(request)
         target = existing(request)
         changes |= await self._prepare_acls(request, changes)
+
+        def allows(current: ContainerRecord) -> bool:
+            self._check_again(request, current)
+            return target.is_same_generation(current)
+
         await self._announce(request.target, changes)
-        await self._engine.update_container(target.account, target.name, changes)
+        await self._engine.update_container(target.account, target.name, changes, allows)
         await self._announce(request.target, changes)
         return page(204)
 
@@ -128,6 +137,11 @@ class Containers:
         changes |= versioning_change(request.headers, held)
         self._check_destination({**held, **changes})
         return changes
+
+    def _check_again(self, request: Request, current: ContainerRecord) -> None:
+        """Refuse a change of versioning that conflicts with what another request has set since."""
+        location_changes(request.headers, current.values)
+        versioning_change(request.headers, current.values)
 
     async def _prepare_acls(self, request: Request, changes: Mapping[str, str]) -> dict[str, str]:
         """Apply new ACLs to S3's public grants, and return the values to store.

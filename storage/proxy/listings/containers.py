@@ -57,7 +57,7 @@ from storage.proxy.agreement.lease_notice import Leased
 from storage.proxy.agreement.lease_terms import LeaseTerms
 from storage.proxy.agreement.leases import run_out
 from storage.proxy.agreement.quorum import Verdict, majority
-from storage.proxy.engine import ContainerCondition
+from storage.proxy.engine import ContainerCheck, ContainerCondition
 from storage.proxy.listings.listings import Owner, exact_counters
 from storage.proxy.listings.shards import ShardReader, for_each
 from storage.proxy.registers.records import Records
@@ -258,6 +258,7 @@ class Containers:
         container: str,
         values: Mapping[str, str],
         policy: int,
+        check_existing: ContainerCheck | None = None,
         *,
         names_by_id: bool = False,
     ) -> bool:
@@ -274,6 +275,8 @@ class Containers:
             held: ContainerRecord | None, now: Timestamp, _: Sequence[int]
         ) -> ContainerRecord:
             if held is not None and held.alive:
+                if check_existing is not None:
+                    check_existing(held)
                 return _described(held, values, now)
             drawn.add(now)
             if held is not None and held.id not in awaited:  # its deletion may still be waiting

@@ -191,7 +191,9 @@ class Publisher:
         stored = bucket.values
         changes = {name: value for name, value in values.items() if value != stored.get(name, "")}
         if changes:
-            await self._engine.update_container(bucket.account, bucket.name, changes)
+            await self._engine.update_container(
+                bucket.account, bucket.name, changes, bucket.is_same_generation
+            )
 
 
 def _entries_of_s3(bucket: str, policy: Policy | None, acl: Acl) -> dict[str, list[str]]:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from atoll.world import wall_s
+from storage.model.container import ContainerRecord
 from storage.model.errors import LockedError, ObjectMissingError
 from storage.model.link import STATIC_LARGE
 from storage.model.lock import HOLD, MODE, UNTIL
@@ -37,6 +38,10 @@ from storage.s3.request import Request
 from storage.s3.response import Response, document
 from storage.s3.routes import Handler
 from storage.s3.services import Services
+
+_NEEDS_VERSIONING = (
+    "Versioning must be 'Enabled' on the bucket to apply a Object Lock configuration"
+)
 
 
 def handlers(services: Services) -> Mapping[str, Handler]:
@@ -153,14 +158,17 @@ class Locks:
         root = await read_document(request, "ObjectLockConfiguration", self._document_bytes_max)
         allow_only(root, "ObjectLockEnabled", "Rule")
         default = parse_configuration(root)
-        if versioning_of(container) is not Versioning.ENABLED:
-            text = "Versioning must be 'Enabled' on the bucket to apply a Object Lock configuration"
-            raise S3Error("InvalidBucketState", text)
+
+        def allows(current: ContainerRecord) -> bool:
+            if versioning_of(current) is not Versioning.ENABLED:
+                raise S3Error("InvalidBucketState", _NEEDS_VERSIONING)
+            return container.is_same_generation(current)
+
         values = {
             OBJECT_LOCK: ON,
             BUCKET_DEFAULT: "" if default is None else str(default),
         }
-        await self._engine.update_container(container.account, container.name, values)
+        await self._engine.update_container(container.account, container.name, values, allows)
         return Response(200)
 
 

@@ -57,7 +57,9 @@ class Acls:
         acl = await self._asked(request, canonical_id(container.account))
         refuse_public(acl, block_of(container))
         values = {ACL: "" if acl.is_default else format_acl(acl)}
-        await self._engine.update_container(container.account, container.name, values)
+        await self._engine.update_container(
+            container.account, container.name, values, container.is_same_generation
+        )
         return Response(200)
 
     async def get_objects(self, request: Request) -> Response:

@@ -73,7 +73,9 @@ class Lifecycles:
         await activate_features(rules, self._engine.features)
         await self._configurations.put(bucket, LIFECYCLE, data)
         if minimum != (bucket.values.get(MINIMUM) or MINIMUMS[0]):
-            await self._engine.update_container(bucket.account, bucket.name, {MINIMUM: minimum})
+            await self._engine.update_container(
+                bucket.account, bucket.name, {MINIMUM: minimum}, bucket.is_same_generation
+            )
         return Response(200, [(_HEADER, minimum.encode("ascii"))])
 
     def _draw_id(self) -> str:

@@ -101,5 +101,7 @@ class PublicAccess:
 
     async def _set(self, request: Request, name: str, value: str, *, status: int = 200) -> Response:
         container = request.existing
-        await self._engine.update_container(container.account, container.name, {name: value})
+        await self._engine.update_container(
+            container.account, container.name, {name: value}, container.is_same_generation
+        )
         return Response(status)
