@@ -11,8 +11,9 @@ from storage.model.header_text import decode, is_true
 from storage.model.object import NULL_VERSION, WRITTEN_ELSEWHERE, ObjectRecord
 from storage.model.timestamp import Timestamp
 from storage.proxy.earlier_writes import list_current
-from storage.proxy.engine import BytesBody, Engine
+from storage.proxy.engine import BytesBody, Engine, Versioning
 from storage.proxy.registers.reachable import for_reader
+from storage.s3.attributes.versions import versioning_of
 from storage.swift.body import RequestBody, declared_length
 from storage.swift.changes import new_attributes
 from storage.swift.large_objects.slo_manifest import parse_pieces
@@ -93,6 +94,8 @@ class Receiver:
         if moment is None:
             raise SwiftError(400, "Missing or bad X-Timestamp header", content_type=PLAIN)
         held = await self._engine.trace_object(container, name, NULL_VERSION)
+        if versioning_of(container) is not Versioning.OFF:
+            held = await self._engine.current_version(container, name) or held
         is_stale = is_as_new(held, moment)
         if request.method == "DELETE":
             return await self._delete(container, name, moment, is_stale=is_stale)
@@ -121,7 +124,11 @@ class Receiver:
             return page(409)
         try:
             await self._engine.delete_object(
-                container, name, older_than(moment), marked={WRITTEN_ELSEWHERE: moment.hex()}
+                container,
+                name,
+                older_than(moment),
+                versioned=versioning_of(container),
+                marked={WRITTEN_ELSEWHERE: moment.hex()},
             )
         except PreconditionFailedError:
             return page(409)
