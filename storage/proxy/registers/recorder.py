@@ -13,12 +13,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 
 from atoll.world import wall_s
 from storage.model.container import ContainerRecord
 from storage.model.errors import LockedError, UnavailableError
 from storage.model.lineage import lineage_after
-from storage.model.lock import MODE, is_held
+from storage.model.lock import MODE, is_held, protects
 from storage.model.mutation import Mutation, PutObject, PutRow
 from storage.model.object import (
     LINEAGE,
@@ -236,6 +237,9 @@ class Recorder:
             expected = _changed(sight.standing.head)
             if judge is not None:
                 judge(sight.standing.head)
+            if write.record.is_null and (null := sight.null) is not None:
+                # A voter that has missed the lock would accept the write, and drop its copy.
+                self.require_unlocked(null, partial(protects, null.system, bypass_governance=False))
         elif judge is not None or self._writes.lacks_voters(target):
             expected = await self.look(target, judge)
         else:

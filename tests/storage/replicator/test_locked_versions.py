@@ -234,3 +234,20 @@ async def test_a_new_voter_with_a_failed_deletion_is_incomplete_until_the_hold_h
             await repair(env, number)
         assert await env.read("o", version.version_id) == b"locked"
         assert await listed(env) == ["o"]
+
+
+@pytest.mark.parametrize("versioned", [Versioning.OFF, Versioning.SUSPENDED])
+async def test_no_voter_is_asked_to_replace_a_held_null_version(
+    autojump_clock, monkeypatch, versioned
+):
+    """A voter that has missed the hold would comply, and a ring change could spread its record."""
+    async with bucket(3) as env:
+        await put_locked(env, "governance", Versioning.OFF)
+        await amend(env, {HOLD: "ON"}, bypass=True)
+
+        async def send(*_, **__):
+            pytest.fail("the deletion was sent")
+
+        monkeypatch.setattr(env.store.records.writes, "send", send)
+        with pytest.raises(LockedError):
+            await env.store.delete_object(env.container, "o", lambda _: None, versioned=versioned)
