@@ -110,11 +110,13 @@ class Copies:
         container, key = request.existing, request.key
         if source.named.version not in (None, _NULL):
             return source, []
-        if not _is_itself(source, container, key) or is_at(source.record, container, key):
+        is_same_key = source.container.id == container.id and source.named.key == key
+        if not is_same_key or is_at(source.record, container, key):
             return source, [source.record]
         # A source has only the record of a symlink's target. The link is read before it is
         # followed again, so that the guard notices any change in between.
-        link = await self._engine.object(container, key)
+        version = None if source.named.version is None else NULL_VERSION
+        link = await self._engine.object(container, key, version)
         if link is None:
             raise StaleCopyError(key)
         return await self._sources.find(request), [link]

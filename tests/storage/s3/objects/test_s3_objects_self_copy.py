@@ -119,3 +119,13 @@ async def test_a_copy_that_is_always_overtaken_can_be_retried(api, monkeypatch):
     with pytest.raises(ApiError, match="ServiceUnavailable"):
         await copy(api)
     assert await stored(api) == OLD
+
+
+async def test_an_object_that_replaces_a_link_in_the_null_version_is_kept(api):
+    await call(api, "PutObject", Bucket="bucket", Key="target", Body=OLD)
+    store = api.memory.store
+    link = Attributes("", {}, {TARGET: "bucket/target"})
+    await store.put_object(await store.container("AUTH_test", "bucket"), "k", link, BytesBody())
+    async with paused_copy(api, source="bucket/k?versionId=null"):
+        await call(api, "PutObject", **KEY, Body=b"new")
+    assert await stored(api) == b"new"
