@@ -98,6 +98,16 @@ async def test_a_volume_becomes_an_image_and_a_volume_again(cloud: Cinder) -> No
     assert not list(cloud.context.data.glob("*.scratch/*"))
 
 
+async def test_a_disk_that_outgrew_its_volume_becomes_no_truncated_image(cloud: Cinder) -> None:
+    alice = cloud.admin
+    volume = await alice.make("volume", size=1)
+    (await cloud.disk(volume)).size_bytes *= 2  # as an extension can that is recorded as failed
+    body = await alice.act(volume, "os-volume_upload_image", image_name="half")
+    await uploaded(cloud)
+    assert not await cloud.volumes.images.existing([body["image_id"]])
+    assert "Extend the volume to 2 GiB" in await alice.reason(volume)
+
+
 async def test_a_copy_of_a_servers_own_volume_becomes_an_image(cloud: Cinder) -> None:
     project_id, volumes, root, copy = cloud.admin.project_id, cloud.volumes, new_id(), new_id()
     await volumes.create(root, project_id, Source(), 1, is_hidden=True)

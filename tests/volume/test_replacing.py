@@ -9,6 +9,8 @@ from storage.volume.backups import CHUNK_BYTES, CONTAINER
 from tests.distinct import distinct_bytes
 from tests.volume.cinder import Attachment, Cinder, pieces
 from tests.volume.simulated_driver import SimulatedDriver
+from volume.driver.interface import DriverError
+from volume.protocol import GIB
 
 
 async def written(cloud: Cinder, content: bytes, **attributes: object) -> Any:
@@ -120,3 +122,42 @@ async def test_a_volume_moves_between_back_ends(cloud: Cinder) -> None:
     stayed = await cloud.look(volume)
     assert (stayed["status"], stayed["provider_id"]) == ("available", moved["provider_id"])
     assert await alice.reason(volume) == "migrate volume: the disk burns"
+
+
+async def test_metadata_that_changes_during_a_restore_is_kept(cloud: Cinder) -> None:
+    alice, volume = cloud.admin, await written(cloud, b"monday", metadata={"saved": "1"})
+    backup = await alice.make("backup", volume_id=volume["id"])
+    metadata = f"volumes/{volume['id']}/metadata"
+    await alice.do("PUT", metadata, {"metadata": {"saved": "2", "removed": "1"}})
+    cloud.agents["host1@simulated"].cancel()
+    restore = {"restore": {"volume_id": volume["id"]}}
+    await alice.do("POST", f"backups/{backup['id']}/restore", restore, 202)
+    await alice.do("PUT", metadata, {"metadata": {"saved": "2", "added": "1"}})
+    await cloud.start("host1", cloud.driver)
+    assert (await cloud.look(volume))["metadata"] == {"saved": "1", "added": "1"}
+
+
+async def test_a_disk_that_outgrew_its_volume_is_not_truncated(
+    cloud: Cinder, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    alice, volume, grow = cloud.admin, await written(cloud, b"monday"), cloud.driver.grow
+    await cloud.start("host2", local := SimulatedDriver("local", is_shared=False), is_default=False)
+
+    async def grow_and_fail(disk_id: str, size_bytes: int) -> None:
+        await grow(disk_id, size_bytes)
+        raise DriverError("the export did not restart")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(cloud.driver, "grow", grow_and_fail)
+        await alice.act(volume, "os-extend", new_size=2)
+        assert (await cloud.look(volume))["size"] == 1
+    await alice.act(volume, "os-reset_status", status="available")
+    await alice.act(volume, "os-migrate_volume", host="host2@local#pool")
+    assert (await cloud.look(volume))["migration_status"] == "error"
+    assert "Extend the volume to 2 GiB" in await alice.reason(volume)
+
+    await alice.act(volume, "os-extend", new_size=2)
+    await cloud.rest()
+    await alice.act(volume, "os-migrate_volume", host="host2@local#pool")
+    disk = local.disks[(await cloud.look(volume))["provider_id"]]
+    assert (disk.size_bytes, disk.begins) == (2 * GIB, b"monday")

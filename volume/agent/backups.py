@@ -9,7 +9,7 @@ from atoll.world import World
 from storage.model.features import BACKUP_FENCING, BACKUP_PATCHES
 from storage.volume.backups import CHUNK_BYTES, Backups
 from storage.volume.keys import DataKeys
-from volume.driver.interface import Driver, DriverError, creator
+from volume.driver.interface import Driver, DriverError, check_whole, creator
 from volume.protocol import Archive, BackUp, Restore
 
 
@@ -34,6 +34,8 @@ class BackupTransfers:
         """Store a backup, unless an earlier attempt did; return its number of chunks."""
         backups, name = self._of(task.archive), task.archive.id
         if not await backups.exists(name):
+            if task.volume_id is None:  # a migration reads the disk itself, not a checked clone
+                await check_whole(self._driver, task.disk_id, task.size_bytes)
             stamps = await self._driver.stamps(task.disk_id, CHUNK_BYTES)
             async with self._driver.reading(task.disk_id) as source:
                 await backups.make(

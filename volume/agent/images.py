@@ -22,7 +22,7 @@ from image.protocol import CONTAINER, SERVICE, Part
 from storage.volume.model import Origin
 from volume.agent.qemu_img import QEMU_FORMATS, from_raw, to_raw
 from volume.driver.blocks import Blocks, copy, create_file, open_file, write_sparse
-from volume.driver.interface import Driver, DriverError, ObjectBackedDriver, check_fit
+from volume.driver.interface import Driver, DriverError, ObjectBackedDriver, check_fit, check_whole
 from volume.protocol import BYTES, Import, Pack
 
 READ_DEADLINE_S = 60.0
@@ -76,6 +76,7 @@ class ImageTransfers:
 
     async def pack(self, task: Pack) -> int:
         """Write a disk to an image file; return its size. On cancel: no file is left."""
+        await check_whole(self._driver, task.disk_id, task.size_bytes)
         with self._scratch(task.image_id) as folder:
             image = raw = folder / "disk"
             await create_file(raw, task.size_bytes, self._world)

@@ -12,7 +12,7 @@ from typing import Protocol, runtime_checkable
 
 from storage.volume.model import Limits, Origin
 from volume.driver.blocks import Blocks
-from volume.protocol import Capacity, Open
+from volume.protocol import GIB, Capacity, Open
 
 
 class DriverError(Exception):
@@ -112,6 +112,19 @@ def creator(driver: Driver, *, encrypts: bool) -> Driver:
     if not isinstance(driver, EncryptingDriver):
         raise DriverError(f"The back end {driver.name} cannot encrypt.")
     return driver.encrypting()
+
+
+async def check_whole(driver: Driver, disk_id: str, size_bytes: int) -> None:
+    """Raise DriverError if a copy of this size would omit the end of a disk.
+
+    An extension that is recorded as failed may still have enlarged the disk, and a guest may have
+    used the new space.
+    """
+    if (actual_bytes := (await driver.find()).get(disk_id, 0)) > size_bytes:
+        size_gib = -(-actual_bytes // GIB)
+        raise DriverError(
+            f"The disk is larger than its volume. Extend the volume to {size_gib} GiB."
+        )
 
 
 def check_fit(source_bytes: int, size_bytes: int) -> None:

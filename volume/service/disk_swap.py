@@ -98,7 +98,7 @@ def restore(tx: Transaction, volume_id: str, backup: BackupRow) -> VolumeRow:
         volume,
         Purpose.RESTORE,
         Restore(**_disk(tx, volume), archive=volumes.archive_of(backup)),
-        metadata={**volume["metadata"], **volumes.unmarked(backup["volume_metadata"])},
+        metadata=volumes.unmarked(backup["volume_metadata"]),
         is_bootable=backup["is_bootable"],
         image_metadata=backup["image_metadata"],
     )
@@ -154,6 +154,8 @@ def finish(tx: Transaction, volume: VolumeRow, disk_id: str, host: str, changes:
     for attachment in served:
         volumes.close(tx, volume, attachment)
     tasks.enqueue(tx, volume["host"], Delete(disk_id=volume["disk_id"]))
+    if "metadata" in changes:  # users can change a volume's metadata during a restore
+        changes = {**changes, "metadata": {**volume["metadata"], **changes["metadata"]}}
     tx.change(model.volumes, volume["id"], **{**changes, "disk_id": disk_id, "host": host})
     volume = tx.get(model.volumes, volume["id"])
     for attachment in served:

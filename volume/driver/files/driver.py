@@ -91,8 +91,12 @@ class FilesDriver:
         """Return the sizes of all disks."""
 
         def sizes() -> dict[str, int]:
-            paths = (self._disks / name for name in self._files.entries(self._disks))
-            return {path.stem: _size(path) for path in paths if path.suffix in (_RAW, _QCOW2)}
+            found = {}
+            for path in (self._disks / name for name in self._files.entries(self._disks)):
+                if path.suffix in (_RAW, _QCOW2):
+                    with suppress(FileNotFoundError):  # another task has just deleted it
+                        found[path.stem] = _size(path)
+            return found
 
         return await self._in_thread(sizes)
 
