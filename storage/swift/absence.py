@@ -58,12 +58,14 @@ async def hide(
             await engine.delete_version(container, name, NULL_VERSION, if_unchanged(copy.write_id))
 
 
-async def tidy(engine: Engine, container: ContainerRecord, name: str) -> None:
-    """Remove the marker of a name that has no other versions."""
+async def tidy(
+    engine: Engine, container: ContainerRecord, name: str, marked: dict[str, str] | None = None
+) -> None:
+    """Remove the marker of a name that has no other versions. Its tombstone gets `marked`."""
     found = await engine.list_versions(container, VersionQuery(2, prefix=name))
     if [entry.name for entry in found].count(name) == 1 and is_unlisted(found[0]):
         with suppress(VersionMissingError, PreconditionFailedError):
-            await engine.delete_version(container, name, NULL_VERSION, _of_marker)
+            await engine.delete_version(container, name, NULL_VERSION, _of_marker, marked=marked)
 
 
 def _of_marker(held: ObjectRecord | None, /) -> None:

@@ -87,7 +87,7 @@ class Containers:
         changes |= await self._prepare_acls(request, changes)
         await self._announce(target, changes)
         account, name = target.account, target.container
-        check = partial(self._check_again, request)
+        check = partial(self._check_again, request, changes)
         # These choose the container's versioning, or cannot be combined with it.
         if request.identity is None or any(map(changes.get, (VERSIONING, SYNC_TO, *FLAGS))):
             created = await self._engine.create_container(account, name, changes, policy, check)
@@ -106,7 +106,7 @@ class Containers:
         changes |= await self._prepare_acls(request, changes)
 
         def allows(current: ContainerRecord) -> bool:
-            self._check_again(request, current)
+            self._check_again(request, changes, current)
             return target.is_same_generation(current)
 
         await self._announce(request.target, changes)
@@ -138,10 +138,13 @@ class Containers:
         self._check_destination({**held, **changes})
         return changes
 
-    def _check_again(self, request: Request, current: ContainerRecord) -> None:
-        """Refuse a change of versioning that conflicts with what another request has set since."""
+    def _check_again(
+        self, request: Request, changes: Mapping[str, str], current: ContainerRecord
+    ) -> None:
+        """Refuse changes that conflict with what another request has set meanwhile."""
         location_changes(request.headers, current.values)
         versioning_change(request.headers, current.values)
+        self._check_destination({**current.values, **changes})
 
     async def _prepare_acls(self, request: Request, changes: Mapping[str, str]) -> dict[str, str]:
         """Apply new ACLs to S3's public grants, and return the values to store.

@@ -121,7 +121,12 @@ class Writes:
         )
 
     async def delete(
-        self, container: ContainerRecord, name: str, condition: Condition | None = None
+        self,
+        container: ContainerRecord,
+        name: str,
+        condition: Condition | None = None,
+        *,
+        marked: dict[str, str] | None = None,
     ) -> Deletion:
         """Delete an object; see `storage.proxy.engine.Engine.delete_object`.
 
@@ -129,9 +134,11 @@ class Writes:
         exist; `removed` in the result tells whether it did.
         """
         versioned = versioning_of(container)
-        deletion = await self._engine.delete_object(container, name, condition, versioned=versioned)
+        deletion = await self._engine.delete_object(
+            container, name, condition, versioned=versioned, marked=marked
+        )
         if versioned is Versioning.SUSPENDED:
-            await tidy(self._engine, container, name)
+            await tidy(self._engine, container, name, marked)
         return deletion
 
     async def put_again(

@@ -123,12 +123,8 @@ class Receiver:
         if is_stale:
             return page(409)
         try:
-            await self._engine.delete_object(
-                container,
-                name,
-                older_than(moment),
-                versioned=versioning_of(container),
-                marked={WRITTEN_ELSEWHERE: moment.hex()},
+            await self._objects.writes.delete(
+                container, name, older_than(moment), marked={WRITTEN_ELSEWHERE: moment.hex()}
             )
         except PreconditionFailedError:
             return page(409)

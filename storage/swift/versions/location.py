@@ -166,18 +166,29 @@ class ArchivingWrites(Writes):
         )
 
     async def delete(
-        self, container: ContainerRecord, name: str, condition: Condition | None = None
+        self,
+        container: ContainerRecord,
+        name: str,
+        condition: Condition | None = None,
+        *,
+        marked: dict[str, str] | None = None,
     ) -> Deletion:
-        """Delete an object, or replace it with the previous version."""
+        """Delete an object, or replace it with the previous version.
+
+        A marked deletion comes from container sync. It restores no version, because the object
+        must be absent in both clusters.
+        """
         location = location_of(container)
-        if location is None:
-            return await super().delete(container, name, condition)
+        if location is None or (marked and not location.keeps_history):
+            return await super().delete(container, name, condition, marked=marked)
         if not location.keeps_history:
             return await self._bring_back(container, name, location, condition)
         current = await self._keep(container, name, location, condition, is_deletion=True)
         at = self._time_after(current)
         await self._archive(container, location, _archived_name(name, at), None, is_deletion=True)
-        return await super().delete(container, name, _unless_overtaken(current, condition))
+        return await super().delete(
+            container, name, _unless_overtaken(current, condition), marked=marked
+        )
 
     async def _keep(
         self,

@@ -1,8 +1,10 @@
-"""Container sync into a container with versioning destroys no version."""
+"""Container sync treats the versions of its destination as a client does."""
 
 import pytest
 import trio
 
+from storage.swift.sync.receiving import Receiver
+from tests.storage.pauses import paused
 from tests.storage.swift import test_swift_sync
 
 pair, realms = test_swift_sync.pair, test_swift_sync.realms
@@ -41,3 +43,44 @@ async def test_an_older_write_does_not_undo_a_deletion(versioned):
     await two("DELETE", "d", "o")
     await versioned.settle()
     assert (await two("GET", "d", "o")).status == 404
+
+
+async def test_a_deletion_is_archived_in_the_history(pair, autojump_clock):
+    one, two = pair.one, pair.two
+    await two("PUT", "archive")
+    await two("POST", "d", x_container_sync_to="", x_history_location="archive")
+    await one("PUT", "c", "o", body=b"first")
+    await pair.settle()
+    await one("DELETE", "c", "o")
+    await pair.settle()
+    assert (await two("GET", "d", "o")).status == 404
+    names = (await two("GET", "archive")).lines
+    assert [(await two("GET", "archive", name)).body for name in names] == [b"first", b""]
+
+
+async def test_suspended_versioning_leaves_nothing_and_accepts_the_next_upload(versioned):
+    one, two = versioned.one, versioned.two
+    await two("POST", "d", x_versions_enabled="false")
+    await one("DELETE", "c", "o")
+    async with paused(versioned.settle, Receiver, "write"):
+        await trio.sleep(1)
+        await one("PUT", "c", "o", body=b"again")
+        await trio.sleep(1)
+    await versioned.settle()
+    assert (await two("GET", "d", "o")).body == b"again"
+    await one("DELETE", "c", "o")
+    await versioned.settle()
+    assert (await two("DELETE", "d")).status == 204
+
+
+async def test_a_slow_request_does_not_combine_sync_with_versioning(pair, autojump_clock):
+    two = pair.two
+    destination = (await two("HEAD", "d"))["x-container-sync-to"]
+    await two("POST", "d", x_container_sync_to="")
+
+    async def synchronize():
+        assert (await two("POST", "d", x_container_sync_to=destination)).status == 400
+
+    async with paused(synchronize, pair.swift.memory.store.containers, "update"):
+        await two("POST", "d", x_versions_enabled="true")
+    assert (await two("HEAD", "d")).get("x-container-sync-to") is None
