@@ -61,13 +61,17 @@ async def hide(
 async def tidy(
     engine: Engine, container: ContainerRecord, name: str, marked: dict[str, str] | None = None
 ) -> None:
-    """Remove the marker of a name that has no other versions. Its tombstone gets `marked`."""
+    """Remove the marker of a name that has no other versions.
+
+    Args:
+        marked: system metadata that the marker must have, and that its tombstone keeps.
+    """
+
+    def judge(held: ObjectRecord | None, /) -> None:
+        if held is None or held.is_data or not (marked or {}).items() <= held.system.items():
+            raise PreconditionFailedError("it is written again")
+
     found = await engine.list_versions(container, VersionQuery(2, prefix=name))
     if [entry.name for entry in found].count(name) == 1 and is_unlisted(found[0]):
         with suppress(VersionMissingError, PreconditionFailedError):
-            await engine.delete_version(container, name, NULL_VERSION, _of_marker, marked=marked)
-
-
-def _of_marker(held: ObjectRecord | None, /) -> None:
-    if held is None or held.is_data:
-        raise PreconditionFailedError("it is written again")
+            await engine.delete_version(container, name, NULL_VERSION, judge, marked=marked)

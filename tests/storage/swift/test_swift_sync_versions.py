@@ -3,6 +3,8 @@
 import pytest
 import trio
 
+from storage.model.object import NULL_VERSION
+from storage.proxy.engine import Versioning
 from storage.swift.sync.receiving import Receiver
 from tests.storage.pauses import paused
 from tests.storage.swift import test_swift_sync
@@ -56,6 +58,18 @@ async def test_a_deletion_is_archived_in_the_history(pair, autojump_clock):
     assert (await two("GET", "d", "o")).status == 404
     names = (await two("GET", "archive")).lines
     assert [(await two("GET", "archive", name)).body for name in names] == [b"first", b""]
+
+
+async def test_a_stalled_deletion_leaves_a_newer_one_its_time(versioned):
+    one, two, store = versioned.one, versioned.two, versioned.swift.memory.store
+    await two("POST", "d", x_versions_enabled="false")
+    container = await store.container("AUTH_test2", "d")
+    await one("DELETE", "c", "o")
+    async with paused(versioned.settle, store, "delete_version"):
+        await trio.sleep(1)
+        newer = await store.delete_object(container, "o", versioned=Versioning.SUSPENDED)
+    held = await store.trace_object(container, "o", NULL_VERSION)
+    assert held.modified >= newer.marker.modified
 
 
 async def test_suspended_versioning_leaves_nothing_and_accepts_the_next_upload(versioned):
