@@ -93,11 +93,8 @@ class Duty:
     def part(self) -> Iterator[Duty]:
         """Yield a duty for one of several concurrent tasks, with its own budget and progress."""
         part = Duty(self.name, self._clock, self._budget.sibling())
-        self.progress.parts.append(part.progress)
-        try:
+        with self.progress.part() as part.progress:
             yield part
-        finally:
-            self.progress.parts.remove(part.progress)
 
     async def spend(self, size_bytes: int, operations: int = 1) -> None:
         """Charge the budget, and wait until the work is allowed."""

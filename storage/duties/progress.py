@@ -39,6 +39,16 @@ class Progress:
         finally:
             self.end()
 
+    @contextmanager
+    def part(self) -> Iterator[Progress]:
+        """Yield the progress of one of several concurrent tasks."""
+        part = Progress(self._clock)
+        self.parts.append(part)
+        try:
+            yield part
+        finally:
+            self.parts.remove(part)
+
     def advance(self, steps: int = 1) -> None:
         """Count completed steps."""
         self._done = min(self._done + steps, self._total)

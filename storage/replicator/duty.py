@@ -7,6 +7,7 @@ from contextlib import nullcontext
 
 import trio
 
+from atoll.concurrency import gather
 from atoll.log import get_logger
 from atoll.ticking import rest
 from atoll.together import cancel_when, together
@@ -27,6 +28,8 @@ from storage.settings import StorageSettings
 
 WITHDRAWAL_S = 5.0
 FILL_INTERVAL_S = 2.0
+DEVICES_AT_ONCE = 4
+"""A pass mostly waits for its device and its peers. The limit bounds memory and open files."""
 log = get_logger()
 
 
@@ -151,17 +154,9 @@ class ReplicationDuty:
     async def _replicate_devices(self) -> None:
         """Compare devices with their peers, more often while one is being filled or emptied."""
         while True:
-            is_waiting, changed = False, self._node.follower.changed
+            changed = self._node.follower.changed
             with self._duty.round():
-                for number, device in self._node.devices.items():
-                    if device.replica.failed is None:
-                        is_filled = device.replica.is_filled
-                        priority = nullcontext() if is_filled else self._duty.raise_priority()
-                        with priority, isolate(f"device {number}"):
-                            await self._replicate(number, device)
-                        is_waiting |= not device.replica.is_filled
-                    else:
-                        self.complete.pop(number, None)
+                is_waiting = any(await gather(self._run_pass, self._node.devices, DEVICES_AT_ONCE))
             interval_s = self._settings.replication_interval_s
             # EMPTYING waits for handoffs. Earlier stages can take days, and wait for newcomers.
             if is_waiting or self._node.follower.rings.file.stage is Stage.EMPTYING:
@@ -170,6 +165,17 @@ class ReplicationDuty:
                 interval_s = self._node.follower.shorten(min(FILL_INTERVAL_S, interval_s))
             with trio.move_on_after(interval_s):
                 await changed.wait()
+
+    async def _run_pass(self, number: int) -> bool:
+        """Replicate a device unless it has failed; return whether it still waits for its vote."""
+        device = self._node.devices[number]
+        if device.replica.failed is not None:
+            self.complete.pop(number, None)
+            return False
+        priority = nullcontext() if device.replica.is_filled else self._duty.raise_priority()
+        with priority, isolate(f"device {number}"):
+            await self._replicate(number, device)
+        return not device.replica.is_filled
 
     def _are_newcomers_complete(self) -> bool:
         node = self._node

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from atoll.branch import Branch
+from atoll.concurrency import gather
 from atoll.log import get_logger
 from atoll.world import DiskError
 from storage.device.comparison import (
@@ -42,6 +43,8 @@ from storage.replicator.shares import awaited_ranges, foreign_ranges, group_by_v
 from storage.rpc.bundles import read_bundle
 from storage.writer.client import COMMIT_DEADLINE_S, CommitUnknownError, DeviceUnavailableError
 
+GROUPS_AT_ONCE = 8
+"""A group of ranges takes many round trips to its voters, and shares no name with another."""
 LOGGED_REFUSALS_MAX = 4096
 _Send = Callable[[Copy, Replica], Awaitable[bool]]
 """Copies a record to a voter, and returns whether the voter has accepted it."""
@@ -101,16 +104,21 @@ class HandoffReturn:
             obsolete: finds the records to drop instead; None if the voters may lack anything.
         """
         report = ReturnReport()
+
+        async def return_group(policy: int, group: tuple[Sequence[int], Sequence[int]]) -> None:
+            owners, ranges = group
+            item = f"the handoffs starting at range {ranges[0]} of policy {policy}"
+            with isolate(item, ReplicaFailedError) as attempt:
+                await self._return_ranges(policy, ranges, owners, obsolete, report)
+            report.foreign += attempt.has_failed
+
         for policy in self._placement.policies:
             voters = self._placement.voters_of_objects(policy)
             newcomers = self._placement.newcomers_of_objects(policy)
             foreign = foreign_ranges(self._local.number, voters, newcomers)
             held = await self._local.read(reads.RANGE_DIGESTS, ring_key(policy), foreign)
-            for owners, ranges in group_by_voters(sorted(held), voters):
-                item = f"the handoffs starting at range {ranges[0]} of policy {policy}"
-                with isolate(item, ReplicaFailedError) as attempt:
-                    await self._return_ranges(policy, ranges, owners, obsolete, report)
-                report.foreign += attempt.has_failed
+            groups = group_by_voters(sorted(held), voters)
+            await gather(partial(return_group, policy), groups, GROUPS_AT_ONCE)
             # Digests omit damaged records, so the loop above can miss their ranges.
             if damaged := await self._find_damaged_ranges(policy, foreign):
                 with isolate(f"the damaged handoffs of policy {policy}", ReplicaFailedError):

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from contextlib import nullcontext, suppress
+from functools import partial
 from itertools import groupby
 from typing import Literal
 
@@ -25,6 +26,7 @@ from storage.device.comparison import (
 from storage.duties.copying import ask_for, copy_record, has_file, is_taken
 from storage.duties.duty import Duty
 from storage.duties.failures import isolate
+from storage.duties.progress import Progress
 from storage.duties.span import ObjectReport, Span
 from storage.duties.worker_pool import work_off, workers_for
 from storage.model.errors import MovedError, UnavailableError
@@ -107,11 +109,12 @@ class ObjectRepair:
         """
         report = ObjectReport()
         spans = self._spans(peer, policy, ranges, is_settled, until, report)
-        self._duty.progress.begin(len(ranges))
         is_distant = self._latencies.is_distant(peer.number)
         self._large_files.total_tokens = workers_for(LARGE_FILES_AT_ONCE, is_distant)
-        await work_off(spans, self._bring_span, workers_for(SPANS_AT_ONCE, is_distant))
-        self._duty.progress.end()
+        with self._duty.progress.part() as progress:
+            progress.begin(len(ranges))
+            bring = partial(self._bring_span, progress)
+            await work_off(spans, bring, workers_for(SPANS_AT_ONCE, is_distant))
         return report
 
     def _spans(
@@ -135,14 +138,14 @@ class ObjectRepair:
                     peer, others, needed, policy, some, is_settled, until, report, is_arriving
                 )
 
-    async def _bring_span(self, span: Span) -> None:
+    async def _bring_span(self, progress: Progress, span: Span) -> None:
         item = f"range {span.ranges[0]} of policy {span.policy} on device {span.peer.number}"
         with isolate(item, ReplicaFailedError) as attempt:
             left = await self._filling.fill(span)
             if left:
                 await self._compare_repeatedly(span._replace(ranges=left))
         span.report.failed += attempt.has_failed
-        self._duty.progress.advance(len(span.ranges))
+        progress.advance(len(span.ranges))
 
     async def _compare_repeatedly(self, span: Span) -> None:
         """Compare again at once after a failure, if the device waits for a pass without any.

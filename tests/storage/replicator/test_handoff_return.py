@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+import trio
 
 from storage.device.comparison import range_of, ranges_mask
 from storage.duties.copying import copy_record
@@ -208,3 +209,17 @@ async def test_damaged_ranges_are_found_on_whole_and_split_rings(monkeypatch, pa
         assert await find([first ^ 1, second]) == {second}  # if split, a sibling subrange
         assert await find(range_numbers(partitions), policy=1) == set()
         assert await find([]) == set()
+
+
+async def test_groups_of_ranges_wait_for_their_voters_concurrently(autojump_clock, monkeypatch):
+    async def read_slowly(*arguments):
+        await trio.sleep(10)
+        return await read_bundle(*arguments)
+
+    async with memory_store(devices=5, replicas=3) as env:
+        foreign = await hand_off(env)
+        monkeypatch.setattr("storage.replicator.handoff_return.read_bundle", read_slowly)
+        with trio.fail_after(3 * 10 + 5):  # each group asks its three voters in turn
+            assert (await return_handoffs(env)).returned == len(foreign)
+        assert len(set(foreign.values())) > 1
+        assert {name_hash: await holders(env, name_hash) for name_hash in foreign} == foreign
