@@ -22,6 +22,7 @@ from storage.replicator.collection_return import CollectionReturn
 from storage.replicator.damage_repair import DAMAGES_A_ROUND, DamageRepair
 from storage.replicator.handoff_return import HandoffReturn, ReturnReport
 from storage.replicator.note_return import return_notes
+from storage.replicator.object_repair import limit_small_files
 from storage.replicator.obsolete import ObsoleteRecords
 from storage.replicator.replicator import ReplicationReport, Replicator
 from storage.settings import StorageSettings
@@ -68,6 +69,7 @@ class ReplicationDuty:
         self._steps: dict[int, int] = {}
         self._obsolete = ObsoleteRecords(node.store, settings.tombstone_age_s())
         settle_s = settings.write_deadline_s + WITHDRAWAL_S
+        small_files = limit_small_files()
         self._replicators = {
             number: Replicator(
                 world,
@@ -78,6 +80,7 @@ class ReplicationDuty:
                 duty,
                 settle_s,
                 node.epochs,
+                small_files,
             )
             for number, device in node.devices.items()
         }

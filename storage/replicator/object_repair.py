@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence, Set
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 from functools import partial
 from itertools import groupby
 from typing import Literal
@@ -57,6 +57,11 @@ _PULLED = Branch("replicator: a record was brought to a device that lacked it")
 _ALONE = Branch("replicator: a write that no majority holds was finished or taken back")
 
 
+def limit_small_files() -> trio.CapacityLimiter:
+    """Return a limit for a node's copies. More could miss their deadline on a slow link."""
+    return trio.CapacityLimiter(SPANS_AT_ONCE * FILES_AT_ONCE)
+
+
 class ObjectRepair:
     """Copies records and payloads to one device.
 
@@ -66,6 +71,7 @@ class ObjectRepair:
         replicas: all devices of the cluster.
         local: the device.
         duty: is charged for what is moved.
+        small_files: from `limit_small_files`, if other devices of the node share the limit.
     """
 
     def __init__(
@@ -75,6 +81,7 @@ class ObjectRepair:
         replicas: Mapping[int, Replica],
         local: LocalReplica,
         duty: Duty,
+        small_files: trio.CapacityLimiter | None = None,
     ) -> None:
         self._store = store
         self._placement = placement
@@ -83,6 +90,7 @@ class ObjectRepair:
         self._duty = duty
         self._latencies = store.records.context.voters.latencies.payloads
         self._filling = Filling(local, duty)
+        self._small_files = small_files or limit_small_files()
         self._large_files = trio.CapacityLimiter(LARGE_FILES_AT_ONCE)
 
     async def bring(
@@ -110,6 +118,7 @@ class ObjectRepair:
         report = ObjectReport()
         spans = self._spans(peer, policy, ranges, is_settled, until, report)
         is_distant = self._latencies.is_distant(peer.number)
+        self._small_files.total_tokens = workers_for(SPANS_AT_ONCE * FILES_AT_ONCE, is_distant)
         self._large_files.total_tokens = workers_for(LARGE_FILES_AT_ONCE, is_distant)
         with self._duty.progress.part() as progress:
             progress.begin(len(ranges))
@@ -371,7 +380,7 @@ class ObjectRepair:
             record, is_whole = copy.record, False
             item = f"object {record.account}/{record.container}/{record.name}"
             with isolate(item, ReplicaFailedError):
-                async with self._large_files if is_large else nullcontext():
+                async with self._large_files if is_large else self._small_files:
                     is_whole = await self._copy_file(span, copy, authority)
             _count(span.report, is_whole=is_whole)
 

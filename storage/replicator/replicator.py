@@ -21,6 +21,8 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 
+import trio
+
 from atoll.branch import Branch
 from atoll.world import World, wall_ms
 from storage.device.comparison import COLLECTIONS_MAX, NO_DIGEST, Share, ranges_mask
@@ -93,6 +95,7 @@ class Replicator:
         duty: is charged for what is moved.
         settle_s: how long it may take until a write is either acknowledged or taken back.
         epochs: registers requests with the version of the rings that they use.
+        small_files: see `ObjectRepair`.
     """
 
     def __init__(
@@ -105,6 +108,7 @@ class Replicator:
         duty: Duty,
         settle_s: float,
         epochs: Epochs | None = None,
+        small_files: trio.CapacityLimiter | None = None,
     ) -> None:
         self._epochs = epochs or Epochs()
         self._world = world
@@ -114,7 +118,7 @@ class Replicator:
         self._local = local
         self._duty = duty
         self._settle_ms = int(settle_s * 1000)
-        self._objects = ObjectRepair(store, placement, replicas, local, duty)
+        self._objects = ObjectRepair(store, placement, replicas, local, duty, small_files)
         self._rows = RowRepair(store, placement, replicas, local, duty)
         self._bans = BanRepair(store, local, self._epochs)
         self._unfilled_since_s = world.clock.monotonic_s()

@@ -14,10 +14,10 @@ SHAPE = clusters.Shape(1, 3, 3, 1)
 
 def test_a_slow_pass_does_not_delay_the_start_of_the_others(monkeypatch):
     faults = FaultInjector(random.Random(0), SHAPE.devices, lambda who, what: None)
-    cluster, started = clusters.Cluster(SHAPE, random.Random(0), faults), set()
+    cluster, started = clusters.Cluster(SHAPE, random.Random(0), faults), {}
 
     async def stall(replicator):
-        started.add(replicator._local.number)
+        started[replicator._local.number] = replicator._objects._small_files
         await trio.sleep_forever()
 
     async def main():
@@ -28,4 +28,5 @@ def test_a_slow_pass_does_not_delay_the_start_of_the_others(monkeypatch):
 
     monkeypatch.setattr(Replicator, "run_once", stall)
     run_seeded(0, main)
-    assert started == {0, 1, 2}
+    assert started.keys() == {0, 1, 2}
+    assert len(set(started.values())) == 1, "the devices must share the limit of their link"
