@@ -24,6 +24,8 @@ from storage.model.row import Counters
 from storage.model.timestamp import HybridClock, Timestamp
 from storage.model.version_rows import VersionEntry, VersionQuery
 from storage.proxy.agreement.lease_terms import LeaseTerms
+from storage.proxy.bodies import Body as Body
+from storage.proxy.bodies import BytesBody as BytesBody
 from storage.proxy.manifest import Manifest
 
 
@@ -102,31 +104,6 @@ def if_unchanged(write_id: bytes) -> Condition:
             raise PreconditionFailedError("the object has changed")
 
     return check
-
-
-class Body(Protocol):
-    """The bytes of an upload. Its implementation limits how long each wait for bytes may last."""
-
-    async def receive(self) -> bytes:
-        """Return the next bytes, any number of them. At the end return none, however often called.
-
-        Raises:
-            BodyIncompleteError: the connection broke.
-        """
-
-
-class BytesBody:
-    """A body whose bytes are in memory."""
-
-    __slots__ = ("_data",)
-
-    def __init__(self, data: bytes = b"") -> None:
-        self._data = data
-
-    async def receive(self) -> bytes:
-        """Return all bytes the first time, then none."""
-        data, self._data = self._data, b""
-        return data
 
 
 class Shown(NamedTuple):

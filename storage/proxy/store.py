@@ -54,7 +54,7 @@ from storage.proxy.manifest import Manifest
 from storage.proxy.objects.amendments import Amendments, Reseal
 from storage.proxy.objects.deletions import Deletions
 from storage.proxy.objects.grafts import Grafts
-from storage.proxy.objects.mass_deletion import MassDeletion
+from storage.proxy.objects.mass_deletion import MassDeletion, delete_each
 from storage.proxy.objects.move_follower import FollowedPayload, MoveFollower
 from storage.proxy.objects.objects import Objects
 from storage.proxy.objects.policy_migration import NameMigration
@@ -233,13 +233,11 @@ class Store:
         """Create a container and, where it is missing, its account."""
         await self.check_writable(account)
         await self.accounts.ensure(account)
-        if policy is None:
-            policy = self.policies.default.number
+        policy = self.policies.default.number if policy is None else policy
         is_bucket = not is_reserved(account) and not is_reserved(container)
         by_id = is_bucket and self.features.is_active(BUCKET_IDS)
-        return await self.containers.create(
-            account, container, values, policy, check_existing, names_by_id=by_id
-        )
+        create = partial(self.containers.create, names_by_id=by_id)
+        return await create(account, container, values, policy, check_existing)
 
     async def update_container(
         self,
@@ -539,13 +537,7 @@ class Store:
                 return [failure for _ in names]
         if not container.is_importing:
             return await self._mass_deletion.delete(container, names, is_exact)
-        results: list[Deletion | StoreError] = []
-        for name in names:
-            try:
-                results.append(await self.delete_object(container, name))
-            except StoreError as error:
-                results.append(error)
-        return results
+        return await delete_each(partial(self.delete_object, container), names)
 
     async def delete_version(
         self,

@@ -107,7 +107,6 @@ ENGINE_CALLERS = {
     "swift/containers.py": "a request",
     "swift/slo_delete.py": "a request",
     "swift/sync/notes.py": "its own notes",
-    "swift/sync/receiving.py": "another cluster's request",
     "swift/versions/versions.py": "a request",
     "swift/writes.py": "a request",
     "volume/hosting/objects.py": "the objects of volumes, whose proofs the design page lists",

@@ -77,6 +77,7 @@ ROOMS = {
     ),
     "storage/proxy": (
         "settings",
+        "bodies",
         "manifest",
         "agreement",
         "engine",

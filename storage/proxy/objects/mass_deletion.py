@@ -8,7 +8,7 @@ objects, are deleted one by one, which also finds the exact reason for a refusal
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import NamedTuple, cast
 
 import trio
@@ -32,6 +32,19 @@ SENT_TOGETHER = 50
 """Deletions in one message; while they are carried out, the next ones are prepared."""
 HANDS = 256
 """Objects that are deleted one by one at the same time."""
+
+
+async def delete_each(
+    delete: Callable[[str], Awaitable[Deletion]], names: Sequence[str]
+) -> list[Deletion | errors.StoreError]:
+    """Delete objects one after another, and return the result or the error of each."""
+    results: list[Deletion | errors.StoreError] = []
+    for name in names:
+        try:
+            results.append(await delete(name))
+        except errors.StoreError as error:
+            results.append(error)
+    return results
 
 
 class _Prepared(NamedTuple):
