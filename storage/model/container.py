@@ -26,6 +26,8 @@ VERSIONS_LOCATION: Final = "x-versions-location"
 HISTORY_LOCATION: Final = "x-history-location"
 """In a container's metadata: the container to which Swift copies an object before replacing it."""
 ARCHIVE_KEYS: Final = (VERSIONS_LOCATION, HISTORY_LOCATION)
+SYNC_TO: Final = "x-container-sync-to"
+"""In a container's metadata: the container of another cluster to which Swift sends its objects."""
 BUCKET_OWNER: Final = "x-s3-owner"
 """In a container's metadata: it owns its bucket name. The value is the owner's user name."""
 TIMES: Final = "x-atoll-times"

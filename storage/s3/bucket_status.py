@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping
 
 from atoll.aws.xml import Element
-from storage.model.container import ContainerRecord
+from storage.model.container import SYNC_TO, ContainerRecord
 from storage.s3.bucket_details import history_headers
 from storage.s3.documents import allow_only, parse_document, read_body
 from storage.s3.errors import S3Error
@@ -22,6 +22,10 @@ _NO_MFA = "MfaDelete needs a device that only AWS gives out"
 _HAS_LOCK = (
     "An Object Lock configuration is present on this bucket, so the versioning state cannot be "
     "changed."
+)
+_IS_SYNCED = (
+    "This bucket is a source of Swift's container sync, which does not send versions. "
+    "Remove its X-Container-Sync-To before you enable versioning."
 )
 
 
@@ -69,7 +73,7 @@ class BucketStatus:
 
         Raises:
             S3Error: IllegalVersioningConfigurationException, or InvalidBucketState if object lock
-                needs versioning.
+                needs versioning or container sync excludes it.
         """
         record = request.existing
         asked = await self._read(request, "VersioningConfiguration")
@@ -85,6 +89,8 @@ class BucketStatus:
         def allows(current: ContainerRecord) -> bool:
             if status != ON and current.values.get(OBJECT_LOCK) == ON:
                 raise S3Error("InvalidBucketState", _HAS_LOCK)
+            if status == ON and current.values.get(SYNC_TO):
+                raise S3Error("InvalidBucketState", _IS_SYNCED)
             return record.is_same_generation(current)
 
         values = {VERSIONING: status}

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from functools import partial
 
-from storage.model.container import ContainerRecord
+from storage.model.container import SYNC_TO, ContainerRecord
 from storage.model.errors import ContainerNotEmptyError
 from storage.model.swift_times import decimal, http_date, whole_seconds
 from storage.proxy.engine import Engine
@@ -26,7 +26,7 @@ from storage.swift.request import Request, existing
 from storage.swift.response import Header, Response, SwiftError, page, refuse
 from storage.swift.settings import SwiftSettings
 from storage.swift.sync.notes import note
-from storage.swift.sync.realms import SYNC_KEY, SYNC_TO, Realms
+from storage.swift.sync.realms import SYNC_KEY, Realms
 from storage.swift.target import Target
 from storage.swift.version_names import FLAGS
 from storage.swift.versions.location import location_changes

@@ -12,7 +12,7 @@ from contextlib import aclosing
 
 from atoll.log import get_logger
 from storage.duties.failures import isolate
-from storage.model.container import ContainerRecord
+from storage.model.container import SYNC_TO, ContainerRecord
 from storage.model.listing import Query
 from storage.proxy.engine import Engine
 from storage.s3.events.task import (
@@ -23,7 +23,6 @@ from storage.s3.events.task import (
     isolate_task,
 )
 from storage.swift.sync.notes import PAGE, Note, advance, note, settle, waiting
-from storage.swift.sync.realms import SYNC_TO
 from storage.swift.sync.sending import (
     ContainerRefusedError,
     Synchronizer,

@@ -23,7 +23,6 @@ from atoll.errors import OperatorError
 from atoll.text_files import check_text, decode_text
 
 AUTH_HEADER = b"x-container-sync-auth"
-SYNC_TO = "x-container-sync-to"
 SYNC_KEY = "x-container-sync-key"
 _CLUSTER = "cluster_"
 

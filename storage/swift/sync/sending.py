@@ -15,7 +15,7 @@ from zlib import crc32
 
 from atoll.http.client import Body, HttpAnswer, HttpClient, HttpFailedError
 from atoll.world import World
-from storage.model.container import ContainerRecord
+from storage.model.container import SYNC_TO, ContainerRecord
 from storage.model.errors import ObjectMissingError, PayloadLostError, SealedError
 from storage.model.event import Event
 from storage.model.header_text import encode
@@ -39,7 +39,6 @@ from storage.swift.sync.notes import note
 from storage.swift.sync.realms import (
     AUTH_HEADER,
     SYNC_KEY,
-    SYNC_TO,
     Destination,
     Realms,
     sign,

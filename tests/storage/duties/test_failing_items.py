@@ -13,6 +13,7 @@ import trio
 from storage.duties.failures import FailureLog
 from storage.fleet.container_mover import ContainerMover
 from storage.fleet.move_orders import Order, give_order
+from storage.model.container import SYNC_TO
 from storage.model.mutation import DropFragments
 from storage.placement.epochs import Epochs
 from storage.proxy.engine import Attributes, BytesBody
@@ -25,7 +26,6 @@ from storage.s3.replication.existing import ExistingObjects
 from storage.s3.replication.replicator import Replicator
 from storage.swift.sync.existing import send_existing
 from storage.swift.sync.notes import note
-from storage.swift.sync.realms import SYNC_TO
 from tests.storage.reconstructor.test_reconstructor import Keeper, coded, some_bytes
 from tests.storage.replicator.test_replicator import replicator_of
 from tests.storage.s3.inventory import test_s3_inventory

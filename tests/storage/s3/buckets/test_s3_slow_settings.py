@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from storage.model.container import SYNC_TO
 from storage.s3.configuration import POINTER
 from storage.s3.marks import OBJECT_LOCK, ON, VERSIONING
 from tests.storage.pauses import paused
@@ -83,3 +84,15 @@ async def test_a_new_bucket_of_the_same_name_is_not_changed(api, change):
         await call(api, *ENABLE)
         created = await api.memory.store.container("AUTH_test", "vault")
     assert await api.memory.store.container("AUTH_test", "vault") == created
+
+
+async def test_versioning_is_not_enabled_on_a_source_of_container_sync(api):
+    """Container sync sends only null versions, so it would miss all later uploads."""
+    store = api.memory.store
+    await call(api, *SUSPEND)
+    async with refused_later(api, ENABLE, "InvalidBucketState"):
+        await store.create_container("AUTH_test", "vault", {SYNC_TO: "//realm/other/account/c"})
+    assert (await call(api, "GetBucketVersioning"))["Status"] == "Suspended"
+
+    await store.create_container("AUTH_test", "vault", {SYNC_TO: ""})
+    await call(api, *ENABLE)
