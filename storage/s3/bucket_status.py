@@ -8,7 +8,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping
 
 from atoll.aws.xml import Element
-from storage.model.container import SYNC_TO, ContainerRecord
+from storage.model.container import ContainerRecord
+from storage.s3.attributes.versions import refuse_versions_with_sync
 from storage.s3.bucket_details import history_headers
 from storage.s3.documents import allow_only, parse_document, read_body
 from storage.s3.errors import S3Error
@@ -22,10 +23,6 @@ _NO_MFA = "MfaDelete needs a device that only AWS gives out"
 _HAS_LOCK = (
     "An Object Lock configuration is present on this bucket, so the versioning state cannot be "
     "changed."
-)
-_IS_SYNCED = (
-    "This bucket is a source of Swift's container sync, which does not send versions. "
-    "Remove its X-Container-Sync-To before you enable versioning."
 )
 
 
@@ -85,15 +82,14 @@ class BucketStatus:
             raise S3Error("IllegalVersioningConfigurationException")
         if status not in (ON, "Suspended"):
             raise S3Error("MalformedXML")
+        values = {VERSIONING: status}
 
         def allows(current: ContainerRecord) -> bool:
             if status != ON and current.values.get(OBJECT_LOCK) == ON:
                 raise S3Error("InvalidBucketState", _HAS_LOCK)
-            if status == ON and current.values.get(SYNC_TO):
-                raise S3Error("InvalidBucketState", _IS_SYNCED)
+            refuse_versions_with_sync(values, current)
             return record.is_same_generation(current)
 
-        values = {VERSIONING: status}
         await self._engine.update_container(record.account, record.name, values, allows)
         return Response(200)
 

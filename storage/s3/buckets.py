@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from contextlib import suppress
+from functools import partial
 
 import trio
 
@@ -27,6 +28,7 @@ from storage.s3.access.granting import WITHOUT_ACLS, Granting
 from storage.s3.access.owner import owner_content
 from storage.s3.attributes.new import STORAGE_CLASSES
 from storage.s3.attributes.tags import parse_tags, to_xml
+from storage.s3.attributes.versions import refuse_versions_with_sync
 from storage.s3.bucket_defaults import BucketDefaults
 from storage.s3.bucket_details import usage_headers
 from storage.s3.documents import allow_only, parse_document, read_body
@@ -206,7 +208,7 @@ class Buckets:
         """Create a bucket; return False if its account has it already. On cancel: repeat it.
 
         Raises:
-            S3Error: BucketAlreadyExists, OperationAborted or TooManyBuckets.
+            S3Error: BucketAlreadyExists, InvalidBucketState, OperationAborted or TooManyBuckets.
         """
         held = await self._engine.container(identity.account, name)
         # A bucket of a deleted account is created again, and so is the account, to stop the reaper.
@@ -249,13 +251,14 @@ class Buckets:
         the same.
 
         Raises:
-            S3Error: TooManyBuckets.
+            S3Error: InvalidBucketState or TooManyBuckets.
         """
+        check = partial(refuse_versions_with_sync, values)
         for attempt in range(ROOM_ATTEMPTS_MAX):
             is_new = await self._engine.container(account, name) is None
             if is_new and await self._count(account) >= self._settings.buckets_max:
                 break
-            created = await self._engine.create_container(account, name, values, policy)
+            created = await self._engine.create_container(account, name, values, policy, check)
             if not created or await self._count(account) <= self._settings.buckets_max:
                 return created
             await self._take_back(account, name)

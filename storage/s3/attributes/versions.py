@@ -3,19 +3,24 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 
-from storage.model.container import ContainerRecord
+from storage.model.container import SYNC_TO, ContainerRecord
 from storage.model.imports import foreign_write_id, source_version
 from storage.model.object import NULL_VERSION, ObjectRecord, State
 from storage.proxy.engine import Versioning
 from storage.s3.errors import Header, S3Error
-from storage.s3.marks import VERSIONING
+from storage.s3.marks import ON, VERSIONING
 from storage.s3.request import Request
 
 NULL = "null"
 DELETE_MARKER: Header = (b"x-amz-delete-marker", b"true")
 
 _VERSION_ID = re.compile(r"[0-9a-f]{24}")
+_IS_SYNCED = (
+    "This bucket is a source of Swift's container sync, which does not send versions. "
+    "Remove its X-Container-Sync-To before you enable versioning."
+)
 
 
 def versioning_of(container: ContainerRecord) -> Versioning:
@@ -27,6 +32,16 @@ def versioning_of(container: ContainerRecord) -> Versioning:
 def is_versioned(container: ContainerRecord) -> bool:
     """Tell whether a bucket has or had versioning. Its responses then contain version ids."""
     return VERSIONING in container.metadata
+
+
+def refuse_versions_with_sync(changes: Mapping[str, str], bucket: ContainerRecord) -> None:
+    """Refuse to enable versioning on a source of container sync, which sends only null versions.
+
+    Raises:
+        S3Error: InvalidBucketState.
+    """
+    if changes.get(VERSIONING) == ON and bucket.values.get(SYNC_TO):
+        raise S3Error("InvalidBucketState", _IS_SYNCED)
 
 
 def version_id(record: ObjectRecord) -> str:

@@ -96,3 +96,14 @@ async def test_versioning_is_not_enabled_on_a_source_of_container_sync(api):
 
     await store.create_container("AUTH_test", "vault", {SYNC_TO: ""})
     await call(api, *ENABLE)
+
+
+async def test_object_lock_is_not_added_to_a_source_of_container_sync(api):
+    """CreateBucket takes over a container that Swift has created."""
+    store, client = api.memory.store, api.clients["test:tester"]
+    await store.create_container("AUTH_test", "source", {SYNC_TO: "//realm/other/account/c"})
+    before = await store.container("AUTH_test", "source")
+    with pytest.raises(ApiError, match="InvalidBucketState"):
+        await client.call("CreateBucket", Bucket="source", ObjectLockEnabledForBucket=True)
+    assert await store.container("AUTH_test", "source") == before
+    await client.call("CreateBucket", Bucket="source")
