@@ -12,7 +12,8 @@ from storage.model.object import ObjectRecord
 from storage.model.version_rows import VersionQuery
 from storage.proxy.engine import Engine
 from storage.s3.attributes.tags import TAGS
-from storage.s3.configuration import pointer_of
+from storage.s3.configuration import POINTER, pointer_of
+from storage.s3.lifecycle.expiration import LIFECYCLE
 from storage.s3.marks import REPLICATION_STATUS
 from storage.s3.replication.configuration import REPLICATION
 from storage.s3.replication.progress import sent_to
@@ -68,4 +69,18 @@ async def is_replaced(
             if newer is not None and arn in sent_to(newer.system):
                 return newer.created > record.created  # the record may not be listed yet
         query = VersionQuery(PAGE, name, page[-1].version, name)
+    return False
+
+
+async def only_markers_follow(
+    engine: Engine, bucket: ContainerRecord, marker: ObjectRecord
+) -> bool:
+    """Return whether all versions after a delete marker are markers too; False if in doubt."""
+    if POINTER + LIFECYCLE in bucket.metadata:  # the name stays when the rules are deleted
+        return False  # a rule may have removed a version in between, whose replica must stay
+    for entry in await engine.list_versions(bucket, VersionQuery(PAGE, prefix=marker.name)):
+        if entry.name != marker.name or not entry.is_delete_marker:
+            return False
+        if entry.version == marker.version_id:
+            return True
     return False

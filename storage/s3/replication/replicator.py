@@ -34,7 +34,13 @@ from storage.s3.events.task import (
     TaskRefusedError,
 )
 from storage.s3.marks import REPLICA, REPLICATION_STATUS
-from storage.s3.replication.backlog import is_awaited, is_replaced, is_unsent, unsent_before
+from storage.s3.replication.backlog import (
+    is_awaited,
+    is_replaced,
+    is_unsent,
+    only_markers_follow,
+    unsent_before,
+)
 from storage.s3.replication.configuration import REPLICATION, parse_replication, rules_for
 from storage.s3.replication.deferred import DeferredChanges
 from storage.s3.replication.parts import DEFAULT_LIMITS, PartLimits
@@ -342,18 +348,33 @@ class Replicator:
             raise TaskDeclinedError("the bucket moved, so the version may have seemed deleted")
 
     async def _send_marker(self, bucket: ContainerRecord, event: Event, arn: str) -> None:
-        """Send a delete marker, unless there is a newer version by now."""
+        """Send a delete marker, or the object that has replaced it.
+
+        This is not left to the event of a later write. If that write was never acknowledged, its
+        event may have been on only one device, and be lost.
+        """
         sender, turn = self._tracks[arn][_track_of(event.name)]
         async with turn:
-            current = await self._engine.current_version(bucket, event.name)
-            if current is not None and current.created == event.id:
-                await self._send_earlier(bucket, current, arn)
-                await sender.send_marker(current)
+            if (marker := await self._marker_to_send(bucket, event)) is not None:
+                await self._send_earlier(bucket, marker, arn)
+                await sender.send_marker(marker)
                 self._count("replicated", 1)
-            await self._restore_newer(bucket, event, arn)
+            await self._send_newer(bucket, event, arn)
 
-    async def _restore_newer(self, bucket: ContainerRecord, marker: Event, arn: str) -> None:
-        """Send a version that followed a marker, if the deletion may have removed its replica.
+    async def _marker_to_send(self, bucket: ContainerRecord, event: Event) -> ObjectRecord | None:
+        """Return an event's delete marker; None if sending it could delete a newer replica."""
+        current = await self._engine.current_version(bucket, event.name)
+        if current is None or current.is_data:
+            return None
+        if current.created == event.id:
+            return current
+        marker = await self._engine.object(bucket, event.name, _version(bucket, event))
+        if marker is None or marker.created != event.id:
+            return None
+        return marker if await only_markers_follow(self._engine, bucket, marker) else None
+
+    async def _send_newer(self, bucket: ContainerRecord, marker: Event, arn: str) -> None:
+        """Send the version that followed a marker, if it is unsent or its replica was deleted.
 
         Another node's keeper may have sent it first, and only another Atoll keeps the order. The
         deletion may also be from an earlier attempt, which failed before it came here.
@@ -366,10 +387,15 @@ class Replicator:
             return
         arns = await self._destinations(bucket, newer, tags_of(newer))
         sender = self._tracks[arn][_track_of(marker.name)].sender
-        if arn in arns and not await sender.exists(marker.name):
+        if arn not in arns:
+            return
+        if not await sender.exists(marker.name):
             await self._send_earlier(bucket, newer, arn)
             with suppress(TaskHopelessError):  # its own task reports that
                 await self._transfer(bucket, newer, arn, arns)
+        elif is_awaited(bucket, newer, arn):
+            await self._send_earlier(bucket, newer, arn)
+            await self._catch_up(bucket, newer.name, newer.version_id, arn)
 
     async def _send_change(self, bucket: ContainerRecord, event: Event, arn: str) -> None:
         """Send a change of a version's metadata, if the version itself is replicated."""
