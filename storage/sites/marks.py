@@ -112,7 +112,7 @@ class MarkedPrimary:
                 if self._may_advance() and (
                     self._lease.record.proposed is None or await self._exchange()
                 ):
-                    await self._lease.save(proposed=self._propose(self._lease.record.mark))
+                    await self._store_proposal()
                     await self._exchange()
                 else:
                     await self._lease.confirm()
@@ -133,6 +133,15 @@ class MarkedPrimary:
     def _propose(self, mark: Mark) -> Mark:
         nonce = self._site.store.world.random.randbytes(_NONCE_BYTES).hex()
         return Mark(mark.number + 1, nonce, mark.branch)
+
+    async def _store_proposal(self) -> None:
+        """Store a proposal, unless an earlier attempt did so without being confirmed.
+
+        That one is not replaced. If this write were not confirmed either, the keeper could go on to
+        send the replaced proposal, and its successor would find an unknown mark at the primary.
+        """
+        new = self._propose(self._lease.record.mark)
+        await self._lease.update(lambda record: record._replace(proposed=record.proposed or new))
 
     async def _exchange(self) -> bool:
         """Compare the marks, and send the proposal if there is one; return whether it is stored."""

@@ -2,6 +2,7 @@
 
 import json
 import random
+from contextlib import aclosing
 
 import pytest
 import trio
@@ -9,10 +10,13 @@ import trio
 from atoll.errors import OperatorError
 from atoll.features import FixedFeatures
 from storage.model import features
+from storage.model.errors import OutcomeUnknownError
 from storage.node import site_record
+from storage.sites import lease as lease_module
 from storage.sites import primary as primary_module
 from storage.sites.follower import Follower
 from storage.sites.lag import rollback_warnings
+from storage.sites.marks import MarkedPrimary, exchange_marks
 from storage.sites.site import Site
 from tests.storage.sites import test_standby
 from tests.storage.sites.test_role_changes import recovered
@@ -283,6 +287,44 @@ async def test_the_warning_can_be_ended_after_a_forced_promotion(
     await a.put("key", b"by a client that never saw it")
     await b.follow(a)
     assert await set_aside(b) == {b"key"}
+
+
+async def test_unconfirmed_proposals_are_not_taken_for_a_restore(
+    sites, comparisons, monkeypatch, autojump_clock
+):
+    """A renewal shows the keeper its first proposal just before it stores a second one."""
+    a, b = sites
+    await b.follow(a)
+    await write(a, b, "key")
+    b.stop_keeper()
+    await trio.sleep(1)
+    lease = lease_module.Lease(b.site, "first", await b.operations.record())
+    is_confirmed = iter([False, True, False])
+
+    async def update_site(*arguments):
+        record = await site_record.update_site(*arguments)
+        if not next(is_confirmed):
+            raise OutcomeUnknownError("too few devices confirmed the write")
+        return record
+
+    async with aclosing(b.operations._primary(lease.record)) as client:
+        marked = MarkedPrimary(b.site, lease, client)
+        with monkeypatch.context() as patch:
+            patch.setattr(lease_module, "update_site", update_site)
+            with pytest.raises(OutcomeUnknownError):
+                await marked.advance()
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(lease.save)
+                while not lease._lock.locked():
+                    await trio.lowlevel.checkpoint()
+                with pytest.raises(OutcomeUnknownError):
+                    await marked.advance()
+        # The keeper sends the proposal that it knows, and dies before it has stored the answer.
+        await exchange_marks(client, lease.record, lease.record.proposed)
+    async with comparisons:
+        b.restart_keeper()
+        await trio.sleep(30)
+        assert not (await b.operations.record()).rollback
 
 
 async def test_a_full_primary_is_still_followed(sites, monkeypatch, autojump_clock):
