@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
+from functools import partial
 from typing import Any, Final, NoReturn
 
 import trio
@@ -49,6 +50,10 @@ async def exchange_marks(primary: PrimaryClient, record: SiteRecord, new: Mark) 
         return Mark(*await primary.call("mark", record.mark, new, *report))
     except UnknownOperationError:  # it runs 0.4.0
         return Mark()
+
+
+def _add_proposal(proposal: Mark, record: SiteRecord) -> SiteRecord:
+    return record._replace(proposed=record.proposed or proposal)
 
 
 class MarkedPrimary:
@@ -109,10 +114,7 @@ class MarkedPrimary:
                 raise SourceDownError("the primary did not confirm its mark")
             if self._finished < ticket:  # concurrent callers share one
                 self._started += 1
-                if self._may_advance() and (
-                    self._lease.record.proposed is None or await self._exchange()
-                ):
-                    await self._store_proposal()
+                if self._may_advance() and await self._store_proposal():
                     await self._exchange()
                 else:
                     await self._lease.confirm()
@@ -134,14 +136,19 @@ class MarkedPrimary:
         nonce = self._site.store.world.random.randbytes(_NONCE_BYTES).hex()
         return Mark(mark.number + 1, nonce, mark.branch)
 
-    async def _store_proposal(self) -> None:
-        """Store a proposal, unless an earlier attempt did so without being confirmed.
+    async def _store_proposal(self) -> bool:
+        """Store a new proposal; return False if an interrupted replacement cannot be finished.
 
-        That one is not replaced. If this write were not confirmed either, the keeper could go on to
-        send the replaced proposal, and its successor would find an unknown mark at the primary.
+        The record may have a proposal whose write was never confirmed. That is finished first too.
+        If it were overwritten, and that write were not confirmed either, the keeper could still
+        send it, and its successor would find an unknown mark at the primary.
         """
-        new = self._propose(self._lease.record.mark)
-        await self._lease.update(lambda record: record._replace(proposed=record.proposed or new))
+        while self._lease.record.proposed is None or await self._exchange():
+            new = self._propose(self._lease.record.mark)
+            await self._lease.update(partial(_add_proposal, new))
+            if self._lease.record.proposed == new:
+                return True
+        return False
 
     async def _exchange(self) -> bool:
         """Compare the marks, and send the proposal if there is one; return whether it is stored."""

@@ -2,7 +2,7 @@
 
 import json
 import random
-from contextlib import aclosing
+from contextlib import aclosing, asynccontextmanager
 
 import pytest
 import trio
@@ -289,42 +289,67 @@ async def test_the_warning_can_be_ended_after_a_forced_promotion(
     assert await set_aside(b) == {b"key"}
 
 
-async def test_unconfirmed_proposals_are_not_taken_for_a_restore(
-    sites, comparisons, monkeypatch, autojump_clock
-):
-    """A renewal shows the keeper its first proposal just before it stores a second one."""
+@asynccontextmanager
+async def after_unconfirmed_proposal(sites, monkeypatch, *are_confirmed):
+    """Act as the standby's keeper, whose proposal was stored without being confirmed.
+
+    Args:
+        are_confirmed: for each of its next writes, all of which are stored; later ones are.
+    """
     a, b = sites
     await b.follow(a)
     await write(a, b, "key")
     b.stop_keeper()
     await trio.sleep(1)
     lease = lease_module.Lease(b.site, "first", await b.operations.record())
-    is_confirmed = iter([False, True, False])
+    outcomes = iter([False, *are_confirmed])
 
     async def update_site(*arguments):
         record = await site_record.update_site(*arguments)
-        if not next(is_confirmed):
+        if not next(outcomes, True):
             raise OutcomeUnknownError("too few devices confirmed the write")
         return record
 
+    monkeypatch.setattr(lease_module, "update_site", update_site)
     async with aclosing(b.operations._primary(lease.record)) as client:
         marked = MarkedPrimary(b.site, lease, client)
-        with monkeypatch.context() as patch:
-            patch.setattr(lease_module, "update_site", update_site)
+        with pytest.raises(OutcomeUnknownError):
+            await marked.advance()
+        yield marked, lease, client
+
+
+async def test_unconfirmed_proposals_are_not_taken_for_a_restore(
+    sites, comparisons, monkeypatch, autojump_clock
+):
+    """A renewal shows the keeper its first proposal just before it stores a second one."""
+    _, b = sites
+    async with after_unconfirmed_proposal(sites, monkeypatch, True, False) as keeper:
+        marked, lease, client = keeper
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(lease.save)
+            while not lease._lock.locked():
+                await trio.lowlevel.checkpoint()
             with pytest.raises(OutcomeUnknownError):
                 await marked.advance()
-            async with trio.open_nursery() as nursery:
-                nursery.start_soon(lease.save)
-                while not lease._lock.locked():
-                    await trio.lowlevel.checkpoint()
-                with pytest.raises(OutcomeUnknownError):
-                    await marked.advance()
         # The keeper sends the proposal that it knows, and dies before it has stored the answer.
         await exchange_marks(client, lease.record, lease.record.proposed)
     async with comparisons:
         b.restart_keeper()
         await trio.sleep(30)
         assert not (await b.operations.record()).rollback
+
+
+async def test_a_restored_copy_with_an_unconfirmed_proposal_is_noticed(
+    sites, comparisons, monkeypatch, autojump_clock
+):
+    _, b = sites
+    async with after_unconfirmed_proposal(sites, monkeypatch) as (marked, _, _):
+        copy = b.copy()
+        assert await marked.advance()  # the primary's logs may now be cleared
+    async with comparisons:
+        await b.restore(copy)
+        await trio.sleep(30)
+        assert (await b.operations.record()).rollback
 
 
 async def test_a_full_primary_is_still_followed(sites, monkeypatch, autojump_clock):
