@@ -294,7 +294,7 @@ async def after_unconfirmed_proposal(sites, monkeypatch, *are_confirmed):
     """Act as the standby's keeper, whose proposal was stored without being confirmed.
 
     Args:
-        are_confirmed: for each of its next writes, all of which are stored; later ones are.
+        are_confirmed: whether each of the next writes is confirmed. All of them are stored.
     """
     a, b = sites
     await b.follow(a)
