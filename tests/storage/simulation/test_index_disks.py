@@ -1,6 +1,7 @@
 """Indexes on other disks are lost or set back amid the simulation's other faults."""
 
 from dataclasses import replace
+from itertools import count, islice
 
 import pytest
 
@@ -38,8 +39,10 @@ def test_a_device_that_trusts_an_outdated_index_is_found():
     def trust(real, folder, description, **options):
         return real(folder, replace(description, index_commits=0), **options)
 
+    # About one run in five shows the bug, and any change of the store alters which ones do.
+    seeds = islice(count(SEEDS.start, SEEDS.step), 40)
     with Patch(DeviceFolder, "open_index", trust).applied():
-        assert any("deleted packs" in run.simulate(seed, 150, 1).violation for seed in SEEDS)
+        assert any("deleted packs" in run.simulate(seed, 150, 1).violation for seed in seeds)
 
 
 def test_a_device_that_holds_its_own_index_is_spared(monkeypatch):
