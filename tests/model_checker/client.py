@@ -3,6 +3,7 @@
 import base64
 import hashlib
 import random
+import select
 import time
 from collections.abc import Callable, Iterator, Sequence
 from urllib.parse import quote
@@ -129,6 +130,8 @@ class Client:
         def send() -> Answer:
             node = self._nodes()[0] if self.stays else self._random.choice(self._nodes())
             connection = self._connections.setdefault(node, SwiftClient(node, Login("", "")))
+            if _is_closed_by_server(connection):  # as it does with idle ones
+                connection.close()
             try:
                 response = connection.request(method, target, body, headers_for(node))
                 if response.status == 401 and self._login_s < self._revoked_s():
@@ -146,3 +149,11 @@ class Client:
 
 def _target(path: str, query: dict[str, str] | None) -> str:
     return f"/{quote(path)}" + (f"?{canonical_query(query)}" if query else "")
+
+
+def _is_closed_by_server(connection: SwiftClient) -> bool:
+    if (sock := connection.connect().sock) is None:
+        return False
+    poll = select.poll()
+    poll.register(sock, select.POLLRDHUP)
+    return bool(poll.poll(0))

@@ -2,6 +2,7 @@
 
 import os
 import random
+import time
 from functools import partial
 
 import pytest
@@ -56,6 +57,17 @@ def test_long_run(tmp_path, seed):
         cluster.start(4, PROMPT_METRICS if is_native else None)
         run = Run(cluster, seed, batch=12, is_long=True, has_quotas=True, is_native=is_native)
         run.check(schedule(random.Random(seed), nodes=4, moves=1, kills=2))
+
+
+@pytest.mark.long
+def test_a_client_writes_after_its_idle_connection_was_closed(tmp_path):
+    """On a busy machine, a client waits that long while the others' buckets are verified."""
+    with Cluster(tmp_path) as cluster:
+        cluster.start(1, {"http.idle_timeout_s": 1})
+        client = cluster.client()
+        assert client.swift("PUT", "first").status == 201
+        time.sleep(4)
+        assert client.swift("PUT", "second").status == 201
 
 
 @pytest.mark.long
