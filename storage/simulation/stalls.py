@@ -31,6 +31,7 @@ from storage.simulation.faults import (
     DELETION_STALLS,
     FRAGMENTS_WAIT,
     PACK_KINDS,
+    RACED_BUCKET,
     TRANSIENT_KINDS,
     WRITER_STALLS,
 )
@@ -153,7 +154,7 @@ class Stalls(Activity):
         self, real: Real, containers: Containers, account: str, name: str, *rest: Any, **named: Any
     ) -> Any:
         created = await real(containers, account, name, *rest, **named)
-        if created and not _is_inferred_container(account, name):
+        if created and name == RACED_BUCKET:  # other buckets would use up the few stalls of a day
             await self._stall(CREATION_STALLS, "the rest of a bucket's creation")
         return created
 
