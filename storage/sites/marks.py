@@ -139,9 +139,9 @@ class MarkedPrimary:
     async def _store_proposal(self) -> bool:
         """Store a new proposal; return False if an interrupted replacement cannot be finished.
 
-        The record may hold a proposal whose write was never confirmed. That proposal is finished,
-        never overwritten. Otherwise the keeper could still send it after an unconfirmed overwrite,
-        and its successor would find an unknown mark at the primary.
+        The record may hold a proposal whose write was never confirmed. This finishes that proposal
+        first, and never overwrites it. Otherwise the keeper could still send it after an
+        unconfirmed overwrite, and its successor would find an unknown mark at the primary.
         """
         while self._lease.record.proposed is None or await self._exchange():
             new = self._propose(self._lease.record.mark)

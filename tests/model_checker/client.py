@@ -5,6 +5,7 @@ import hashlib
 import random
 import select
 import time
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from urllib.parse import quote
 from xml.etree import ElementTree
@@ -16,6 +17,7 @@ from tests.model_checker.model import Unavailable, Violation
 
 DEADLINE_S = 120
 RETRY_S = 0.25
+IDLE_S = 3
 SUCCESS = (200, 201, 202, 204, 206)
 
 
@@ -66,6 +68,7 @@ class Client:
         self.stays = False
         self._random = random.Random(0)
         self._connections: dict[RunningCloud, SwiftClient] = {}
+        self._used_s = defaultdict(float)
         self._log_in(nodes()[0])
         self.account = self._login.path.rpartition("/")[2]
 
@@ -130,7 +133,8 @@ class Client:
         def send() -> Answer:
             node = self._nodes()[0] if self.stays else self._random.choice(self._nodes())
             connection = self._connections.setdefault(node, SwiftClient(node, Login("", "")))
-            if _is_closed_by_server(connection):  # as it does with idle ones
+            # The server closes idle connections. The loss of a busy one must still be noticed.
+            if time.monotonic() - self._used_s[node] > IDLE_S and _is_closed_by_server(connection):
                 connection.close()
             try:
                 response = connection.request(method, target, body, headers_for(node))
@@ -139,6 +143,7 @@ class Client:
                     response = connection.request(method, target, body, headers_for(node))
             except Broken as error:
                 raise Unavailable(f"{method} {target}: {error}") from error
+            self._used_s[node] = time.monotonic()
             if response.status not in statuses:
                 failure = Unavailable if response.status == 503 else Violation
                 raise failure(f"{method} {target}: {response.status} {response.body[:400]}")

@@ -42,7 +42,10 @@ def test_a_device_that_trusts_an_outdated_index_is_found():
     # About one run in five shows the bug, and any change of the store alters which ones do.
     seeds = islice(count(SEEDS.start, SEEDS.step), 40)
     with Patch(DeviceFolder, "open_index", trust).applied():
-        assert any("deleted packs" in run.simulate(seed, 150, 1).violation for seed in seeds)
+        found = (seed for seed in seeds if "deleted packs" in run.simulate(seed, 150, 1).violation)
+        seed = next(found, None)
+    assert seed is not None
+    assert not run.simulate(seed, 150, 1).violation
 
 
 def test_a_device_that_holds_its_own_index_is_spared(monkeypatch):

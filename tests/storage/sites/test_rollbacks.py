@@ -294,7 +294,8 @@ async def after_unconfirmed_proposal(sites, monkeypatch, *are_confirmed):
     """Act as the standby's keeper, whose proposal was stored without being confirmed.
 
     Args:
-        are_confirmed: whether each of the next writes is confirmed. All of them are stored.
+        are_confirmed: whether each of the next writes is confirmed; later ones always are.
+            Every write is stored.
     """
     a, b = sites
     await b.follow(a)
