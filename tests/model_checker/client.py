@@ -18,6 +18,7 @@ from tests.model_checker.model import Unavailable, Violation
 DEADLINE_S = 120
 RETRY_S = 0.25
 IDLE_S = 3
+"""After a pause this long, the client checks whether the server has closed the connection."""
 SUCCESS = (200, 201, 202, 204, 206)
 
 
@@ -133,7 +134,7 @@ class Client:
         def send() -> Answer:
             node = self._nodes()[0] if self.stays else self._random.choice(self._nodes())
             connection = self._connections.setdefault(node, SwiftClient(node, Login("", "")))
-            # The server closes idle connections. The loss of a busy one must still be noticed.
+            # The server closes idle connections. On a busy one, a close still fails the request.
             if time.monotonic() - self._used_s[node] > IDLE_S and _is_closed_by_server(connection):
                 connection.close()
             try:

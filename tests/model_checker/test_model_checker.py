@@ -9,6 +9,7 @@ import pytest
 
 from storage.placement.node_file import rpc_address
 from tests.model_checker.branches import check_branch, log_branch
+from tests.model_checker.client import IDLE_S
 from tests.model_checker.cluster import Cluster
 from tests.model_checker.faults import (
     change_rings,
@@ -61,12 +62,12 @@ def test_long_run(tmp_path, seed):
 
 @pytest.mark.long
 def test_a_client_writes_after_its_idle_connection_was_closed(tmp_path):
-    """On a busy machine, a client waits that long while the others' buckets are verified."""
+    """On a busy machine, a client can be idle for longer than the server keeps connections."""
     with Cluster(tmp_path) as cluster:
         cluster.start(1, {"http.idle_timeout_s": 1})
         client = cluster.client()
         assert client.swift("PUT", "first").status == 201
-        time.sleep(4)
+        time.sleep(IDLE_S + 1)
         assert client.swift("PUT", "second").status == 201
 
 
