@@ -13,6 +13,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/eventfd.h>
+#include <sys/resource.h>
 #include <sys/socket.h>
 #include <sys/timerfd.h>
 #include <sys/uio.h>
@@ -127,6 +128,9 @@ ssize_t __wrap_preadv2(int descriptor, const struct iovec *parts, int count, off
     return miss >= 2 ? -1 : __real_preadv2(descriptor, parts, count, offset, 0);
 }
 
+/* A page fault of this process is no part of the input, and would make the reader avoid the index. */
+int __wrap_getrusage(int who, struct rusage *usage) { return *usage = (struct rusage){0}, 0; }
+
 static void share_index(void)
 {
     static _Alignas(8) char environment[256] = "index";
@@ -161,8 +165,6 @@ static void poll_store(void)
         store_end_fetch(store, payload);
     }
     handle_wakeups();
-    for (size_t i = 0; i < DEVICES; i++)
-        devices[i].is_cold = 0; /* a page fault of this process is no part of the input */
 }
 
 static struct wire_response response;

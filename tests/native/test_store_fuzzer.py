@@ -147,7 +147,8 @@ def build_fuzzer(folder, **options):
     sources = [SOURCES / f"kernels/{name}.c" for name in ("gf256", "rs", "rs_portable")]
     for subject in ("system", "connection", "store"):
         sources += sorted(SOURCES.glob(f"{subject}/*.c"))
-    return build(folder, "store_fuzz.c", sources, ["-Wl,--wrap=preadv2"], **options)
+    flags = ["-Wl,--wrap=preadv2,--wrap=getrusage"]
+    return build(folder, "store_fuzz.c", sources, flags, **options)
 
 
 @pytest.fixture(scope="module")
