@@ -32,7 +32,11 @@ from atoll.sql.journal import Journal, commit_statements
 from atoll.world import Threads
 
 GROUP_S_MAX = 0.02
-"""For how long a group takes in further transactions, which delay its first one."""
+"""For how long a group takes in further transactions, which delay its first one.
+
+If the previous commit took longer, the group may take as long, up to a tenth of the deadline.
+Otherwise, a slow machine would commit transactions one by one just when they pile up.
+"""
 _RECORDER = "recorder"
 
 T = TypeVar("T")
@@ -136,6 +140,7 @@ class GroupCommitter:
         self._deadline_s = deadline_s
         self._waiting: Shares[_Member] = Shares(1)
         self._is_running = False
+        self._last_commit_s = 0.0
 
     @property
     def is_on(self) -> bool:
@@ -192,15 +197,18 @@ class GroupCommitter:
     async def _commit_group(self) -> None:
         tx, members = RecordedTransaction(self._engine), []
         failure: str | None = "the commit log has ended; the commit may still take effect"
-        until = trio.current_time() + GROUP_S_MAX
+        group_s = max(GROUP_S_MAX, min(self._last_commit_s, self._deadline_s / 10))
+        until = trio.current_time() + group_s
         try:
             while trio.current_time() <= until and (member := self._waiting.pop()):
                 members.append(member)
                 member.is_started.set()
                 member.result, member.error = await self._threads.run(tx.run, member.function)
             if tx.statements:
+                started = trio.current_time()
                 async with self._journal.append(self._file, tx.statements) as position:
                     await self._threads.run(tx.commit, position)
+                self._last_commit_s = trio.current_time() - started
             failure = None
         except DatabaseError as error:
             failure = str(error)

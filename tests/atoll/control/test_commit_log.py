@@ -13,9 +13,11 @@ from atoll.control.commit_log import DamagedLogError, FencedError, NotReadyError
 from atoll.control.commit_log.slots import CONTAINER
 from atoll.control.epoch import begin_epoch
 from atoll.failures import UnavailableError
+from atoll.fairness.limiter import urgently
 from atoll.object_store import once, read_whole
 from atoll.saga.model import SCHEMA as SAGAS
 from atoll.sql import BusyError, ClosedError, DatabaseError, DatabaseSettings
+from atoll.sql.group_commit import GROUP_S_MAX
 from atoll.sql.journal import remove_mark
 from storage.services.account import StoredAccount
 from tests.atoll.control.logged_cluster import NAMES, add_shelf, logged_cluster
@@ -118,6 +120,68 @@ async def test_waiting_commits_share_an_entry_and_fail_separately(tmp_path, auto
         await two.log.take_over()
         assert two.dump() == one.dump()
         assert two.shelves() == {f"s{number}" for number in range(0, 20, 2)}
+
+
+def slow_down(node, monkeypatch, entry_s):
+    """Make every transaction outlast `GROUP_S_MAX`, and every entry of the log take `entry_s`."""
+    threads = type(node.world.threads)
+    run = threads.run
+
+    async def run_slowly(*arguments):
+        await trio.sleep(2 * GROUP_S_MAX)
+        return await run(*arguments)
+
+    async def delay(_operation, container, is_done):
+        if container == CONTAINER and not is_done:
+            await trio.sleep(entry_s)
+
+    monkeypatch.setattr(threads, "run", run_slowly)
+    node.store.hook = delay
+
+
+async def test_reports_do_not_starve_other_writes_on_a_slow_machine(
+    tmp_path, autojump_clock, monkeypatch
+):
+    async def report(host):
+        for number in itertools.count():
+            with urgently():
+                await services.add(f"report {number} of {host}")
+            await trio.sleep(4)
+
+    async with logged_cluster(tmp_path) as cluster:
+        one = cluster.node("one")
+        async with one.serve() as services, trio.open_nursery() as nursery:
+            slow_down(one, monkeypatch, entry_s=2)
+            for host in range(4):
+                nursery.start_soon(report, host)
+            for number in range(3):
+                await trio.sleep(3)
+                await services.add(f"request {number}")
+            nursery.cancel_scope.cancel()
+
+
+async def test_a_group_after_an_outage_still_ends_in_time(tmp_path, autojump_clock, monkeypatch):
+    async def arrive():
+        for number in itertools.count():  # faster than they run, so the queue is never empty
+            nursery.start_soon(services.add, f"later {number}")
+            await trio.sleep(GROUP_S_MAX)
+
+    async with logged_cluster(tmp_path) as cluster:
+        one = cluster.node("one")
+        async with one.serve() as services, trio.open_nursery() as nursery:
+            one.store.is_away = True
+            with pytest.raises(DatabaseError, match="may still"):
+                await services.add("before")
+            await trio.sleep(60)
+            one.store.is_away = False
+            while not await services.shelves():
+                await trio.sleep(1)
+            slow_down(one, monkeypatch, entry_s=0)
+            nursery.start_soon(arrive)
+            await trio.sleep(GROUP_S_MAX * 2)
+            with trio.fail_after(DEADLINE_S / 4):
+                await services.add("after")
+            nursery.cancel_scope.cancel()
 
 
 async def test_bookkeeping_shares_the_entry_of_the_next_write(tmp_path, autojump_clock):
