@@ -32,10 +32,11 @@ from atoll.sql.journal import Journal, commit_statements
 from atoll.world import Threads
 
 GROUP_S_MAX = 0.02
-"""For how long a group takes in further transactions, which delay its first one.
+"""How long a group accepts further transactions while commits are fast.
 
-If the previous commit took longer, the group may take as long, up to a tenth of the deadline.
-Otherwise, a slow machine would commit transactions one by one just when they pile up.
+After a slower commit, it accepts them for as long as that commit took, up to a tenth of the
+deadline. Otherwise, a slow machine would commit them one by one just when they pile up. A group
+never waits for a transaction to arrive.
 """
 _RECORDER = "recorder"
 

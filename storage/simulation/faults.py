@@ -80,7 +80,7 @@ FRAGMENTS_WAIT = "fragments wait for their record until a sweep has passed"
 CREATION_STALLS = "a request stalls after it has created a bucket"
 """Comes with the workload in which another client uses that bucket meanwhile."""
 RACED_BUCKET = "racingcreators"
-"""The bucket of that workload, `RacingCreators`, whose class name it must match."""
+"""The bucket of that workload, `RacingCreators`. It must be the class name in lower case."""
 OLD_DISK_RETURNS = "a replaced disk is mounted again"
 OLD_HISTORY_RETURNS = "a replaced disk returns with its node's old history"
 RETURN_KINDS = dict.fromkeys((OLD_DISK_RETURNS, OLD_HISTORY_RETURNS), "a device is emptied")

@@ -142,6 +142,8 @@ def slow_down(node, monkeypatch, entry_s):
 async def test_reports_do_not_starve_other_writes_on_a_slow_machine(
     tmp_path, autojump_clock, monkeypatch
 ):
+    """A starved write raises BusyError."""
+
     async def report(host):
         for number in itertools.count():
             with urgently():
@@ -161,6 +163,8 @@ async def test_reports_do_not_starve_other_writes_on_a_slow_machine(
 
 
 async def test_a_group_after_an_outage_still_ends_in_time(tmp_path, autojump_clock, monkeypatch):
+    """The outage makes one commit last over a minute. The next group must not take as long."""
+
     async def arrive():
         for number in itertools.count():  # faster than they run, so the queue is never empty
             nursery.start_soon(services.add, f"later {number}")
