@@ -8,7 +8,9 @@ import pytest
 
 from atoll.compiled import INTERPRETED
 from atoll.world import real_world
+from storage.device.pack_index import find_place
 from storage.ledger.opened import open_below
+from storage.model.trash import read_entry
 from storage.writer.leftovers import Leftovers
 from tests.cloud.running_cloud import ATOLL
 from tests.model_checker import devices, writes
@@ -114,16 +116,27 @@ def payload_files(cluster):
     return files
 
 
-def check_only_leftovers(cluster, paths):
-    """A repair that races a transition can create an old path again, but no record names it."""
-    world = real_world()
+def was_trashed_unconverted(device, name):
+    with device.index.snapshot() as snapshot:
+        return read_entry(snapshot, name) is not None and find_place(snapshot, name) is None
+
+
+def check_old_files(cluster, old_files):
+    """An old file stays only if it went to the trash before its conversion.
+
+    A repair that races a transition can create an old path again, but no record names it.
+    """
+    world, unchanged = real_world(), old_files & payload_files(cluster)
     with open_below(world, cluster.site.folder.root) as opened:
         assert not opened.reasons
         for device in opened.devices:
-            own = [path for path in paths if path.is_relative_to(device.payloads.root)]
             leftovers = Leftovers(device.index, device.payloads, world, 0)
-            for path in own:
-                assert leftovers._is_orphan(bytes.fromhex(path.name)) or not path.exists(), path
+            for path, modified_ns in old_files:
+                name = bytes.fromhex(path.name)
+                is_own = path.is_relative_to(device.payloads.root)
+                if is_own and not was_trashed_unconverted(device, name):
+                    is_new = (path, modified_ns) not in unchanged
+                    assert (is_new and leftovers._is_orphan(name)) or not path.exists(), path
             assert not list(device.payloads.quarantine.glob("*"))
 
 
@@ -157,5 +170,4 @@ def test_a_cluster_of_the_previous_release_converts_under_kills(tmp_path_factory
         devices.check(cluster)
         kills = {f"{trap}.{device}" for trap in TRAPS for device in range(len(cluster.nodes))}
         assert {path.name for path in traps.iterdir()} == kills
-        assert not old_files & payload_files(cluster)
-        check_only_leftovers(cluster, [path for path, _ in old_files])
+        check_old_files(cluster, old_files)
