@@ -178,8 +178,9 @@ async def test_a_group_after_an_outage_still_ends_in_time(tmp_path, autojump_clo
                 await services.add("before")
             await trio.sleep(60)
             one.store.is_away = False
-            while not await services.shelves():
-                await trio.sleep(1)
+            with trio.fail_after(60):
+                while not await services.shelves():
+                    await trio.sleep(1)
             slow_down(one, monkeypatch, entry_s=0)
             nursery.start_soon(arrive)
             await trio.sleep(GROUP_S_MAX * 2)
