@@ -116,27 +116,28 @@ def payload_files(cluster):
     return files
 
 
-def was_trashed_unconverted(device, name):
+def is_trashed_fragment(device, name):
+    """A leaked file reaches the trash too, but its entry there has no fragment."""
     with device.index.snapshot() as snapshot:
-        return read_entry(snapshot, name) is not None and find_place(snapshot, name) is None
+        entry = read_entry(snapshot, name)
+        return entry and entry.fragment and find_place(snapshot, name) is None
 
 
 def check_old_files(cluster, old_files):
-    """An old file stays only if it went to the trash before its conversion.
+    """An old file stays only if its fragment went to the trash before its conversion.
 
     A repair that races a transition can create an old path again, but no record names it.
     """
     world, unchanged = real_world(), old_files & payload_files(cluster)
     with open_below(world, cluster.site.folder.root) as opened:
         assert not opened.reasons
+        for path, modified_ns in old_files:
+            (device,) = (one for one in opened.devices if path.is_relative_to(one.payloads.root))
+            name = bytes.fromhex(path.name)
+            if path.exists() and not is_trashed_fragment(device, name):
+                assert (path, modified_ns) not in unchanged, path
+                assert Leftovers(device.index, device.payloads, world, 0)._is_orphan(name), path
         for device in opened.devices:
-            leftovers = Leftovers(device.index, device.payloads, world, 0)
-            for path, modified_ns in old_files:
-                name = bytes.fromhex(path.name)
-                is_own = path.is_relative_to(device.payloads.root)
-                if is_own and not was_trashed_unconverted(device, name):
-                    is_new = (path, modified_ns) not in unchanged
-                    assert (is_new and leftovers._is_orphan(name)) or not path.exists(), path
             assert not list(device.payloads.quarantine.glob("*"))
 
 
