@@ -34,9 +34,9 @@ from atoll.world import Threads
 GROUP_S_MAX = 0.02
 """How long a group accepts further transactions while commits are fast.
 
-After a slower commit, it accepts them for as long as that commit took, up to a tenth of the
-deadline. Otherwise, a slow machine would commit them one by one just when they pile up. A group
-never waits for a transaction to arrive.
+If the previous commit took longer than this, the group accepts them for as long as that commit
+took, up to a tenth of the deadline. Without that, a slow machine would commit them one by one just
+when they pile up. A group never waits for a transaction to arrive.
 """
 _RECORDER = "recorder"
 

@@ -128,7 +128,8 @@ ssize_t __wrap_preadv2(int descriptor, const struct iovec *parts, int count, off
     return miss >= 2 ? -1 : __real_preadv2(descriptor, parts, count, offset, 0);
 }
 
-/* This process's page faults and disk reads are no part of the input. A fault would make the reader avoid the index. */
+/* This process's page faults and disk reads are not part of the input. A page fault would make the reader
+ * avoid the index. */
 int __wrap_getrusage(int who, struct rusage *usage)
 {
     *usage = (struct rusage){0};
