@@ -15,6 +15,7 @@ from atoll.releases import RELEASES
 from atoll.sql.safety_copy import copy_folder
 from atoll.world import real_world
 from storage.node.join_token import legacy_token
+from storage.rpc.settings import RpcSettings
 from tests.cloud.journal import Writer
 from tests.cloud.running_cloud import ATOLL, RunningCloud, wait_for
 from tests.cloud.swift_client import SwiftClient, log_in
@@ -30,6 +31,7 @@ IS_BUILT = all(Path(program).exists() for (program,) in PROGRAMS.values())
 ISSUER = "https://localhost"
 NEEDS_CURRENT = "need Atoll 0.4.0"
 LACKS_FEATURES = "uses features that Atoll 0.4.0 lacks"
+RECONNECT_S = 3 * RpcSettings().reconnect_s_max
 
 pytestmark = [
     pytest.mark.long,
@@ -221,6 +223,16 @@ def switch_under_load(node, program, other, container):
     return writing
 
 
+def try_to_create_profile(node):
+    """Return None if the node refuses because it has not yet reconnected to another one."""
+    try:
+        return stored.client(node, "iam").create_instance_profile(InstanceProfileName="web")
+    except ClientError as error:
+        if "does not respond" not in str(error):
+            raise
+        return None
+
+
 @pytest.mark.parametrize("release", ["0.4.0", "0.3.0", "0.2.0"])
 def test_a_rolling_upgrade_is_finished(nodes, release):
     one, two, three, latecomer = nodes
@@ -245,7 +257,7 @@ def test_a_rolling_upgrade_is_finished(nodes, release):
     assert re.search(f"waiting: .* {needed}", run(one, "status", "--verbose"))
     step(two, ATOLL, one)
     step(three, ATOLL, two)
-    stored.client(two, "iam").create_instance_profile(InstanceProfileName="web")
+    wait_for(lambda: try_to_create_profile(two), RECONNECT_S)
     step(two, PROGRAMS[way_back], three)
     assert stored.client(two, "iam").list_instance_profiles()["InstanceProfiles"]
     step(two, ATOLL, one)

@@ -152,7 +152,7 @@ class IamApp:
             raise  # the client is gone
         except Exception as error:
             told = _explain(error)
-            if told.status >= 500:
+            if told.status >= 500 and not isinstance(error, FeatureUnavailableError):
                 log.error("request failed", error, status=told.status)
             status, document = told.status, error_document(told, version, drawn)
         finally:

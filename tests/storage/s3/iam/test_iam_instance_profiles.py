@@ -56,10 +56,11 @@ async def test_adding_a_role_needs_pass_role(admin):
     )
 
 
-async def test_the_first_profile_waits_for_the_upgrade_of_all_nodes(s3, admin):
+async def test_the_first_profile_waits_for_the_upgrade_of_all_nodes(s3, admin, capfd):
     s3.memory.store.features = FixedFeatures(without=[INSTANCE_PROFILES])
     code = await code_of(admin, "CreateInstanceProfile", InstanceProfileName="web")
     assert code == "ServiceUnavailable"
+    assert "request failed" not in capfd.readouterr().err
 
 
 def test_only_a_directory_with_profiles_has_version_4():
