@@ -117,7 +117,7 @@ def payload_files(cluster):
 
 
 def is_trashed_fragment(device, name):
-    """A leaked file reaches the trash too, but its entry there has no fragment."""
+    """A file without an index entry reaches the trash too, but has no fragment there."""
     with device.index.snapshot() as snapshot:
         entry = read_entry(snapshot, name)
         return entry and entry.fragment and find_place(snapshot, name) is None
@@ -135,8 +135,9 @@ def check_old_files(cluster, old_files):
             (device,) = (one for one in opened.devices if path.is_relative_to(one.payloads.root))
             name = bytes.fromhex(path.name)
             if path.exists() and not is_trashed_fragment(device, name):
-                assert (path, modified_ns) not in unchanged, path
-                assert Leftovers(device.index, device.payloads, world, 0)._is_orphan(name), path
+                is_orphan = Leftovers(device.index, device.payloads, world, 0)._is_orphan(name)
+                is_new_orphan = is_orphan and (path, modified_ns) not in unchanged
+                assert is_new_orphan or not path.exists(), path  # the cluster still runs
         for device in opened.devices:
             assert not list(device.payloads.quarantine.glob("*"))
 
