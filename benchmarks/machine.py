@@ -17,9 +17,13 @@ OTHERS_MAX = 0.1
 def describe(folder: Path) -> list[str]:
     """Return lines on processor, memory, kernel, Python, and the disk below a folder."""
     memory_kib = int(_found(r"MemTotal:\s+(\d+)", Path("/proc/meminfo")))
-    model = _found(r"model name\s*: (.*)", Path("/proc/cpuinfo"))
+    # Virtual machines give several generations of a processor the same name.
+    name, family, model = (
+        _found(rf"{field}\s*: (.*)", Path("/proc/cpuinfo"))
+        for field in ("model name", "cpu family", "model")
+    )
     return [
-        f"CPU      {model}, {os.cpu_count()} cores",
+        f"CPU      {name} (family {family}, model {model}), {os.cpu_count()} cores",
         f"memory   {memory_kib / 2**20:.0f} GiB",
         f"kernel   {platform.system()} {platform.release()} {platform.machine()}",
         f"Python   {platform.python_implementation()} {platform.python_version()}",
