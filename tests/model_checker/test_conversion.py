@@ -117,7 +117,10 @@ def payload_files(cluster):
 
 
 def is_trashed_fragment(device, name):
-    """A file without an index entry reaches the trash too, but has no fragment there."""
+    """Return whether the trash holds this file as an unpacked fragment.
+
+    An orphaned file reaches the trash too, but its entry describes no fragment.
+    """
     with device.index.snapshot() as snapshot:
         entry = read_entry(snapshot, name)
         return entry and entry.fragment and find_place(snapshot, name) is None
