@@ -5,6 +5,9 @@ if this checkout has no optimized build, both are interpreted. Above 1, this che
 
 One round varies by more than the 5 % that a row may lose. So rounds are short, and a row gets more
 of them the closer it is to that limit; see `alternate`.
+
+It also matters which store is started and filled first, for example because the kernel evicts the
+pages of an idle one. So everything is measured in both orders; see `in_both_orders`.
 """
 
 from __future__ import annotations
@@ -18,9 +21,9 @@ from contextlib import ExitStack
 from functools import partial
 from operator import attrgetter
 from pathlib import Path
-from statistics import median
+from statistics import fmean, geometric_mean, median
 from tempfile import TemporaryDirectory
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 from atoll import BUILD_KIND
 from atoll.compiled import INTERPRETED, ROOT
@@ -28,17 +31,17 @@ from atoll.releases import RELEASES
 from benchmarks import volume
 from benchmarks.cloud import ATOLL, Cloud
 from benchmarks.load import MIB, NotInstalledError
-from benchmarks.peers.client import Answered
+from benchmarks.peers.client import Answered, Client
 from benchmarks.peers.contest import filled, rate_row
 from benchmarks.peers.work import HUGE, LARGE, MEDIUM, SMALL, Work
-from benchmarks.report import Comparison, Row, ratio_row
+from benchmarks.report import Comparison, Row, format_number, ratio_row
 
 RATIO_MIN = 0.95
 ROUND_S = 0.3
 LEAD = 6
-ROW_S_MAX = 15.0
-COPIED_ROW_S_MAX = 40.0
-"""These limits keep a whole run at about ten minutes."""
+ROW_S_MAX = 10.0
+COPIED_ROW_S_MAX = 25.0
+"""These limits apply to each of the two orders."""
 SLICE_BYTES, SLICES = 64 * MIB, 8
 ON_ONE_NODE = (
     *(
@@ -71,6 +74,21 @@ COPIED_LOADS = {
 }
 """The rows of a volume with three copies, and their flags for fio."""
 Measured = TypeVar("Measured")
+Started = TypeVar("Started")
+
+
+class Sides(NamedTuple):
+    """What is compared. Side 0 is this checkout, and side 1 the release."""
+
+    release: str
+    programs: tuple[Path, Path]
+    first: int = 0
+    """The side that is started and filled first."""
+
+    def each(self, action: Callable[[int], Started]) -> list[Started]:
+        """Call a function for both sides, the first one first; return the results by side."""
+        results = {side: action(side) for side in (self.first, 1 - self.first)}
+        return [results[0], results[1]]
 
 
 def build(release: str) -> Path:
@@ -92,14 +110,39 @@ def build(release: str) -> Path:
 
 
 def run(release: str, program: Path, quick: bool) -> list[Row]:
-    """Measure; a quick run has one round, only small objects, and volumes only on one node."""
-    programs, row_s = (ATOLL, program), 0 if quick else ROW_S_MAX
-    rows: list[Row] = []
+    """Measure; a quick run has one order, one round, small objects, and volumes on one node."""
+    sides = Sides(release, (ATOLL, program))
+    if quick:
+        return list(_rows(sides, quick))
+    both = _rows(sides, quick), _rows(sides._replace(first=1), quick)
+    return [in_both_orders(*pair) for pair in zip(*map(list, both), strict=True)]
+
+
+def in_both_orders(one: Row, other: Row) -> Row:
+    """Combine the rows of the two orders.
+
+    If going first multiplies a store's rate by some factor, the geometric mean cancels that factor.
+    The name keeps both ratios, because a large difference between them makes the mean doubtful.
+    """
+    values, references, ratios = zip(
+        *((row["value"], row["reference"], row["ratio"]) for row in (one, other)), strict=True
+    )
+    compared = Comparison(*map(geometric_mean, (values, references, ratios)))
+    name = f"{one['name']} ({' and '.join(map(format_number, ratios))})"
+    combined = ratio_row(name, compared, at_least=RATIO_MIN)
+    if "cpu_ms" in one:
+        combined["cpu_ms"] = list(map(fmean, zip(one["cpu_ms"], other["cpu_ms"], strict=True)))
+    return combined
+
+
+def _rows(sides: Sides, quick: bool) -> Iterator[Row]:
+    row_s = 0 if quick else ROW_S_MAX
     for label, flags, works in SHAPES:
         if selected := [work for work in works if work.size is SMALL or not quick]:
-            rows += _object_rows(release, programs, label, flags, selected, row_s)
-    rows += _volume_rows(release, programs, row_s)
-    return rows if quick else [*rows, *_copied_volume_rows(release, programs, COPIED_ROW_S_MAX)]
+            yield from _object_rows(sides, label, flags, selected, row_s)
+    yield from _volume_rows(sides, row_s)
+    if not quick:
+        yield from _copied_volume_rows(sides, COPIED_ROW_S_MAX)
 
 
 def alternate(
@@ -124,35 +167,44 @@ def alternate(
 
 
 def _object_rows(
-    release: str,
-    programs: Sequence[Path],
-    label: str,
-    flags: Sequence[str],
-    works: Sequence[Work],
-    row_s: float,
+    sides: Sides, label: str, flags: Sequence[str], works: Sequence[Work], row_s: float
 ) -> Iterator[Row]:
     sizes = list(dict.fromkeys(work.size for work in works))
     with ExitStack() as stack:
-        folder, clients = Path(stack.enter_context(TemporaryDirectory())), []
-        for number, program in enumerate(programs):
-            cloud = stack.enter_context(Cloud(folder / f"data-{number}", flags, program=program))
-            clients.append(filled(cloud.signer(), folder, cloud.processes(), sizes))
+        folder = Path(stack.enter_context(TemporaryDirectory()))
+
+        def start(side: int) -> Client:
+            cloud = Cloud(folder / f"data-{side}", flags, program=sides.programs[side])
+            stack.enter_context(cloud)
+            return filled(cloud.signer(), folder, cloud.processes(), sizes)
+
+        clients = sides.each(start)
 
         def measure(work: Work, side: int, turn: int) -> Answered:
             return work.do(clients[side], turn, duration_s=ROUND_S)
 
         for work in works:
             ours, theirs = alternate(partial(measure, work), attrgetter("per_s"), row_s)
-            yield rate_row(label + work.title, work, ours, theirs, release, RATIO_MIN)
+            yield rate_row(label + work.title, work, ours, theirs, sides.release, RATIO_MIN)
 
 
-def _volume_rows(release: str, programs: Sequence[Path], row_s: float) -> Iterator[Row]:
+def _rigs(sides: Sides, stack: ExitStack, nodes: int) -> list[volume.Rig]:
+    return sides.each(
+        lambda side: stack.enter_context(volume.running(nodes, program=sides.programs[side]))
+    )
+
+
+def _volume_rows(sides: Sides, row_s: float) -> Iterator[Row]:
     with ExitStack() as stack:
-        rigs = [stack.enter_context(volume.running(program=program)) for program in programs]
-        uris = [rig.attach("v", volume.SIZE_BYTES) for rig in rigs]
-        for rig, uri in zip(rigs, uris, strict=True):
+        rigs = _rigs(sides, stack, 1)
+
+        def fill(side: int) -> str:
+            uri = rigs[side].attach("v", volume.SIZE_BYTES)
             volume.fill(uri)
-            rig.rest()
+            rigs[side].rest()
+            return uri
+
+        uris = sides.each(fill)
 
         def measure(load: volume.Load, side: int, _turn: int) -> float:
             rate = volume.run_load(uris[side], load, ROUND_S)
@@ -162,10 +214,10 @@ def _volume_rows(release: str, programs: Sequence[Path], row_s: float) -> Iterat
             return rate
 
         for load in VOLUME_LOADS:
-            yield _volume_row(f"volume: {load.name}", release, partial(measure, load), row_s)
+            yield _volume_row(f"volume: {load.name}", sides, partial(measure, load), row_s)
 
 
-def _copied_volume_rows(release: str, programs: Sequence[Path], row_s: float) -> Iterator[Row]:
+def _copied_volume_rows(sides: Sides, row_s: float) -> Iterator[Row]:
     """A round writes and flushes the next slice of a volume.
 
     Before each pass over the volume, its segments are closed, which decides whether the writes go
@@ -173,8 +225,8 @@ def _copied_volume_rows(release: str, programs: Sequence[Path], row_s: float) ->
     """
     with ExitStack() as stack:
         pool = stack.enter_context(ThreadPoolExecutor())
-        rigs = [stack.enter_context(volume.running(3, program=program)) for program in programs]
-        uris = [rig.attach("v", SLICES * SLICE_BYTES) for rig in rigs]
+        rigs = _rigs(sides, stack, 3)
+        uris = sides.each(lambda side: rigs[side].attach("v", SLICES * SLICE_BYTES))
         job = "--rw=write", "--bs=1m", "--iodepth=4", "--end_fsync=1"
         list(pool.map(lambda uri: volume.fio(uri, *job), uris))
 
@@ -187,7 +239,7 @@ def _copied_volume_rows(release: str, programs: Sequence[Path], row_s: float) ->
             return rate
 
         for name, flags in COPIED_LOADS.items():
-            yield _volume_row(f"volume, 3 copies: {name}", release, partial(measure, flags), row_s)
+            yield _volume_row(f"volume, 3 copies: {name}", sides, partial(measure, flags), row_s)
         uris[:] = pool.map(lambda rig: rig.close_segments("v"), rigs)
 
         def measure_until_closed(side: int, _turn: int) -> float:
@@ -197,11 +249,11 @@ def _copied_volume_rows(release: str, programs: Sequence[Path], row_s: float) ->
             return SLICES * SLICE_BYTES / MIB / (time.monotonic() - began_s)
 
         name = "volume, 3 copies: 1 MiB writes/s, until their segments are closed"
-        yield _volume_row(name, release, measure_until_closed, row_s)
+        yield _volume_row(name, sides, measure_until_closed, row_s)
 
 
-def _volume_row(name: str, release: str, measure: Callable[[int, int], float], row_s: float) -> Row:
+def _volume_row(name: str, sides: Sides, measure: Callable[[int, int], float], row_s: float) -> Row:
     ours, theirs = alternate(measure, float, row_s)
     ratio = median(one / other for one, other in zip(ours, theirs, strict=True))
     compared = Comparison(median(ours), median(theirs), ratio)
-    return ratio_row(f"{name} against {release}", compared, at_least=RATIO_MIN)
+    return ratio_row(f"{name} against {sides.release}", compared, at_least=RATIO_MIN)

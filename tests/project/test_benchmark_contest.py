@@ -1,6 +1,7 @@
 """A store that fails a load is named, and no target is judged without it."""
 
 from types import SimpleNamespace
+from unittest.mock import MagicMock
 
 import pytest
 
@@ -15,7 +16,7 @@ from benchmarks.peers.work import SMALL, Work
 class FixedRate(Work):
     """A load whose client is a number: its rate, or 0 for a store that fails."""
 
-    def do(self, client, turn, under=()):
+    def do(self, client, turn, under=(), duration_s=1):
         if not client:
             raise RefusedRequestError("503")
         return Answered(client, 1, 1)
@@ -70,3 +71,23 @@ def test_a_row_near_its_limit_gets_more_rounds(ratios, duration_s, rounds):
     ours, theirs = against.alternate(measure, float, duration_s)
     assert len(ours) == len(theirs) == rounds
     assert order == ([0, 1, 1, 0] * rounds)[: 2 * rounds]
+
+
+@pytest.mark.parametrize(("speed", "is_met"), [(1.0, True), (0.9, False)])
+def test_the_store_that_is_filled_first_has_no_disadvantage(monkeypatch, speed, is_met):
+    def filled(program, *_):
+        handicap = 0.5 if len(order) % 2 == 0 else 1
+        order.append(program)
+        return handicap * (speed if program == against.ATOLL else 1)
+
+    def cloud(*_, program):
+        return MagicMock(signer=lambda: program)
+
+    order = []
+    monkeypatch.setattr(against, "Cloud", cloud)
+    monkeypatch.setattr(against, "filled", filled)
+    monkeypatch.setattr(against, "SHAPES", [("", (), [FixedRate("GET", SMALL, 1)])])
+    for name in ("_volume_rows", "_copied_volume_rows"):
+        monkeypatch.setattr(against, name, lambda *_: ())
+    [row] = against.run("0.4.0", "released", quick=False)
+    assert (row["ratio"], row["ok"]) == (pytest.approx(speed), is_met)
