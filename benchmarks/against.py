@@ -86,7 +86,7 @@ class Sides(NamedTuple):
     """The side that is started and filled first."""
 
     def each(self, action: Callable[[int], Started]) -> list[Started]:
-        """Call a function for both sides, the first one first; return the results by side."""
+        """Call a function for both sides, starting with `first`; return the results by side."""
         results = {side: action(side) for side in (self.first, 1 - self.first)}
         return [results[0], results[1]]
 
@@ -114,8 +114,9 @@ def run(release: str, program: Path, quick: bool) -> list[Row]:
     sides = Sides(release, (ATOLL, program))
     if quick:
         return list(_rows(sides, quick))
-    both = _rows(sides, quick), _rows(sides._replace(first=1), quick)
-    return [in_both_orders(*pair) for pair in zip(*map(list, both), strict=True)]
+    # Lists, because the stores of one order must stop before those of the other start.
+    one, other = (list(_rows(sides._replace(first=side), quick)) for side in (0, 1))
+    return [in_both_orders(*pair) for pair in zip(one, other, strict=True)]
 
 
 def in_both_orders(one: Row, other: Row) -> Row:

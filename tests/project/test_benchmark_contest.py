@@ -1,5 +1,6 @@
 """A store that fails a load is named, and no target is judged without it."""
 
+from contextlib import nullcontext
 from types import SimpleNamespace
 from unittest.mock import MagicMock
 
@@ -91,3 +92,22 @@ def test_the_store_that_is_filled_first_has_no_disadvantage(monkeypatch, speed, 
         monkeypatch.setattr(against, name, lambda *_: ())
     [row] = against.run("0.4.0", "released", quick=False)
     assert (row["ratio"], row["ok"]) == (pytest.approx(speed), is_met)
+    assert row["name"].endswith(f"({speed / 2:g} and {speed * 2:g})")
+
+
+def test_the_volumes_keep_their_sides_in_both_orders(monkeypatch):
+    def running(_nodes, program):
+        rate = 3 if program == against.ATOLL else 1
+        return nullcontext(MagicMock(attach=lambda *_: rate, close_segments=lambda _: rate))
+
+    def rate_of(uri, *_):
+        return uri
+
+    monkeypatch.setattr(
+        against, "volume", MagicMock(running=running, run_load=rate_of, fio=rate_of)
+    )
+    monkeypatch.setattr(against, "SHAPES", ())
+    monkeypatch.setattr(against.os, "sync", lambda: None)
+    *rows, _timed_by_the_clock = against.run("0.4.0", "released", quick=False)
+    assert len(rows) == len(against.VOLUME_LOADS) + len(against.COPIED_LOADS)
+    assert all(row["name"].endswith("(3 and 3)") for row in rows)
