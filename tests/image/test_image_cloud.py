@@ -176,6 +176,19 @@ def test_a_client_that_leaves_and_a_worker_that_dies(cloud: ImageCloud) -> None:
     assert cloud.ask("GET", image["file"]).content == b"in chunks"
 
 
+@pytest.mark.process
+def test_a_cloud_that_stops_during_an_upload_need_not_kill_a_process(tmp_path: Path) -> None:
+    with image_cloud(tmp_path / "data") as cloud:
+        image = cloud.create()
+        with begin_upload(cloud, image):
+            assert cloud.stop() == 0
+        assert [event for event in cloud.events() if event["event"] == "killing"] == []
+    with image_cloud(tmp_path / "data") as cloud:
+        assert cloud.show(image)["status"] == "queued"
+        assert cloud.ask("PUT", image["file"], data=DISK).status_code == 204
+        assert cloud.ask("GET", image["file"]).content == DISK
+
+
 @pytest.mark.parametrize(
     ("size_mib", "cut"), [(40, {2}), pytest.param(2048, {1, 9, 30, 31, 64}, marks=pytest.mark.long)]
 )
