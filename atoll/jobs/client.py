@@ -29,15 +29,10 @@ class Jobs:
 
     Every method raises the job's `Failure`, or UnavailableError if the worker is lost. On cancel,
     the job is cancelled, and its end is awaited.
-
-    Args:
-        stopping: set when this process stops. From then on, no job waits for a worker to start,
-            because the workers usually stop at the same time.
     """
 
-    def __init__(self, site: Site, stopping: trio.Event | None = None) -> None:
+    def __init__(self, site: Site) -> None:
         self._site = site
-        self._stopping = trio.Event() if stopping is None else stopping
         self._running: Counter[Path] = Counter()
 
     async def run(self, name: str, args: JobData, loan: Loan | None = None) -> JobData:
@@ -104,7 +99,5 @@ class Jobs:
                         self._running[path] += 1
                         stack.callback(self._running.subtract, [path])
                         return sock
-                if self._stopping.is_set():
-                    break
                 await trio.sleep(_RETRY_S)
         raise UnavailableError("No worker of the store runs on this machine.")

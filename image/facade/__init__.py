@@ -112,7 +112,7 @@ class Images(TransactionRunner[Transaction]):
             runner=self,
             store=context.store,
             account=context.store.service(SERVICE),
-            jobs=Jobs(Site(context.config, context.data, world, context.store), context.stopping),
+            jobs=Jobs(Site(context.config, context.data, world, context.store)),
             world=world,
             settings=self.settings,
             host=host_name(context.config),

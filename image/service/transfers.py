@@ -207,7 +207,7 @@ class Data:
     ) -> JobData:
         """Fill a location in the state `WRITING`, then run `commit` in a transaction.
 
-        On cancel, and after an error: the location is deleted.
+        After an error, the location is deleted. On cancel: it is left for `clean` to delete.
         """
         target = (location["store"], location["id"])
         size_max = min(quota_bytes, self.settings.size_bytes_max)
@@ -221,7 +221,7 @@ class Data:
 
     @asynccontextmanager
     async def undoing(self, location: LocationRow) -> AsyncIterator[None]:
-        """Delete a location if the block fails or is cancelled."""
+        """Delete a location if the block fails. On cancel: it is left for `clean` to delete."""
         try:
             yield
         except BaseException:
@@ -229,8 +229,9 @@ class Data:
             raise
 
     async def _abandon(self, location: LocationRow) -> None:
-        with trio.move_on_after(CLEANUP_DEADLINE_S, shield=True), suppress(DatabaseError):
+        with trio.move_on_after(CLEANUP_DEADLINE_S, shield=True) as scope, suppress(DatabaseError):
             await self.runner.write(SYSTEM, uploads.abandon, location)
+            scope.shield = False  # deleting needs a worker, and at shutdown there may be none left
             await self.remove(location["image_id"])
 
     def _writing(self, location: LocationRow) -> AbstractAsyncContextManager[None]:

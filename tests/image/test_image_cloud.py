@@ -176,17 +176,47 @@ def test_a_client_that_leaves_and_a_worker_that_dies(cloud: ImageCloud) -> None:
     assert cloud.ask("GET", image["file"]).content == b"in chunks"
 
 
+def kills(cloud: ImageCloud) -> list[str]:
+    return [event["name"] for event in cloud.events() if event["event"] == "killing"]
+
+
 @pytest.mark.process
 def test_a_cloud_that_stops_during_an_upload_need_not_kill_a_process(tmp_path: Path) -> None:
     with image_cloud(tmp_path / "data") as cloud:
         image = cloud.create()
         with begin_upload(cloud, image):
             assert cloud.stop() == 0
-        assert [event for event in cloud.events() if event["event"] == "killing"] == []
+        assert kills(cloud) == []
     with image_cloud(tmp_path / "data") as cloud:
         assert cloud.show(image)["status"] == "queued"
         assert cloud.ask("PUT", image["file"], data=DISK).status_code == 204
         assert cloud.ask("GET", image["file"]).content == DISK
+
+
+@pytest.mark.long
+@pytest.mark.process
+def test_an_import_does_not_fail_because_the_workers_stop_first(tmp_path: Path) -> None:
+    with WebServer() as web:
+        web.is_open.clear()
+        method = {"name": "web-download", "uri": web.put("disk", DISK)}
+        with image_cloud(tmp_path / "data", **web.rules) as cloud:
+            image = cloud.create(disk_format="raw", container_format="bare")
+            started = cloud.ask("POST", f"{image['self']}/import", json={"method": method})
+            assert started.status_code == 202
+            wait_for(lambda: web.asked)
+            with connect(cloud) as sock:  # this request keeps the control process running
+                sock.sendall(
+                    f"POST /image/v2/images HTTP/1.1\r\nX-Auth-Token: {cloud.token}\r\n"
+                    "Host: atoll\r\nContent-Type: application/json\r\nContent-Length: 2\r\n"
+                    "Expect: 100-continue\r\n\r\n".encode()
+                )
+                assert b" 100 " in sock.recv(1000)
+                assert cloud.stop() == 0
+            assert kills(cloud) == []
+        web.is_open.set()
+        with image_cloud(tmp_path / "data", **web.rules) as cloud:
+            wait_for(lambda: cloud.show(image)["status"] != "importing", patience_s=150)
+            assert cloud.ask("GET", image["file"]).content == DISK
 
 
 @pytest.mark.parametrize(
