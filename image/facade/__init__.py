@@ -117,6 +117,7 @@ class Images(TransactionRunner[Transaction]):
             settings=self.settings,
             host=host_name(context.config),
             limits=partial(context.service(Identity).quotas, SERVICE),
+            stopping=context.stopping,
         )
         secret = ClusterSecret(context.data, world)
         sealer = Sealer(secret, "atoll tokens of image imports", world.random)

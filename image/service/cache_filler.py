@@ -75,7 +75,9 @@ class Cache:
     async def run_once(self) -> Report:
         """Fetch the queued images, within the cache's size limit."""
         data, limit = self.data, self.data.settings.cache_bytes_max
-        while entry := await data.runner.write(SYSTEM, cache.take, data.host, limit):
+        while not data.stopping.is_set() and (
+            entry := await data.runner.write(SYSTEM, cache.take, data.host, limit)
+        ):
             try:
                 await self._fetch(entry)
             except Failure as failure:

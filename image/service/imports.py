@@ -19,6 +19,7 @@ from atoll.reconciler import Duties, Report
 from atoll.saga import LeaseQueue
 from atoll.sql import DatabaseError
 from atoll.sql.transaction import SYSTEM
+from atoll.together import cancel_when, together
 from image.jobs.progress import DownloadProgress
 from image.model import ImageRow, LocationRow, TaskRow
 from image.protocol import CONTAINER
@@ -66,12 +67,21 @@ class Importer:
     async def _poll(self) -> list[str]:
         data, running = self._data, self._queue.running
         free = data.settings.imports_max - len(running)
-        return await data.runner.write(SYSTEM, tasks.poll, running, free) if free else []
+        if not free or data.stopping.is_set():
+            return []
+        return await data.runner.write(SYSTEM, tasks.poll, running, free)
 
     async def _take(self, task_id: str) -> TaskRow | None:
         return await self._data.runner.write(SYSTEM, tasks.take, task_id)
 
     async def _run(self, task: TaskRow) -> None:
+        """Run a task until shutdown, when it would otherwise fail for lack of a worker."""
+        async with together() as nursery:
+            nursery.start_soon(cancel_when, self._data.stopping, nursery.cancel_scope)
+            await self._complete(task)
+            nursery.cancel_scope.cancel()
+
+    async def _complete(self, task: TaskRow) -> None:
         data = self._data
         with suppress(DatabaseError):  # the task's lease expires, and it starts again
             if failure := await self._attempt(task):

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field
 from functools import partial
 from typing import Final, TypeAlias
 
@@ -62,6 +62,7 @@ class Data:
         account: the service's account in the object store.
         host: this machine's name.
         limits: returns a project's quotas.
+        stopping: set when the services stop. The workers usually stop at the same time.
     """
 
     runner: TransactionRunner[Transaction]
@@ -72,6 +73,7 @@ class Data:
     settings: ImageSettings
     host: str
     limits: Callable[[str], Awaitable[Limits]]
+    stopping: trio.Event = field(default_factory=trio.Event)
 
     def new_location(self, image_id: str, store: str) -> LocationRow:
         """Return a location with a new id, which is not stored yet."""
@@ -148,7 +150,10 @@ class Data:
 
     @asynccontextmanager
     async def _scratch(self, image_id: str) -> AsyncIterator[str]:
-        """Yield a temporary name in the object store, and delete its data afterwards."""
+        """Yield a temporary name in the object store, and delete its data afterwards.
+
+        On cancel: the data is left for `clean` to delete.
+        """
         location = self.new_location(image_id, OWN_STORE)
         await self.runner.write(SYSTEM, locations.add, location)
         try:
@@ -231,8 +236,10 @@ class Data:
     async def _abandon(self, location: LocationRow) -> None:
         with trio.move_on_after(CLEANUP_DEADLINE_S, shield=True) as scope, suppress(DatabaseError):
             await self.runner.write(SYSTEM, uploads.abandon, location)
-            scope.shield = False  # deleting needs a worker, and at shutdown there may be none left
-            await self.remove(location["image_id"])
+            # Deleting waits for a worker, which must not delay a shutdown.
+            scope.shield = False
+            if not self.stopping.is_set():
+                await self.remove(location["image_id"])
 
     def _writing(self, location: LocationRow) -> AbstractAsyncContextManager[None]:
         def renew(tx: Transaction) -> bool:

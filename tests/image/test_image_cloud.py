@@ -199,7 +199,8 @@ def test_an_import_does_not_fail_because_the_workers_stop_first(tmp_path: Path) 
     with WebServer() as web:
         web.is_open.clear()
         method = {"name": "web-download", "uri": web.put("disk", DISK)}
-        with image_cloud(tmp_path / "data", **web.rules) as cloud:
+        deadline = "server.stop_deadline_s=20"  # longer than a job waits for a worker
+        with image_cloud(tmp_path / "data", deadline, **web.rules) as cloud:
             image = cloud.create(disk_format="raw", container_format="bare")
             started = cloud.ask("POST", f"{image['self']}/import", json={"method": method})
             assert started.status_code == 202

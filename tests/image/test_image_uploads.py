@@ -13,6 +13,7 @@ from starlette.requests import ClientDisconnect
 from atoll.sql.transaction import SYSTEM
 from atoll.web.operations import Operations
 from identity.service.limits import set_of_project
+from image.protocol import Part
 from image.service import uploads
 from image.service.images import SAVING
 from tests.identity.identity_cloud import IdentityCloud, Person
@@ -119,6 +120,26 @@ async def test_a_cut_a_rival_and_a_deletion(
     image = await create(guest)
     assert await stream(guest, image, deleted(3600)) == 410
     await nothing_is_left(cloud, of_parts=False)  # those of a whole object are the keeper's
+
+
+async def test_the_duty_deletes_what_a_cancelled_upload_left(
+    cloud: IdentityCloud, guest: Person
+) -> None:
+    async def store_part(part: Part) -> None:
+        multipart = data.account.multipart("data", part.name)
+        await multipart.write(part.upload_id, part.number, chunks())
+        scope.cancel()
+
+    async def chunks() -> AsyncGenerator[bytes]:
+        yield DISK
+
+    image, data = await create(guest), cloud.apps["image"].state.data
+    with trio.CancelScope() as scope:
+        await data.assemble(SYSTEM, image["id"], len(DISK), store_part)
+    assert scope.cancelled_caught
+    assert (await guest.get(image["self"]))["status"] == "queued"
+    await data.clean()
+    await nothing_is_left(cloud)
 
 
 async def test_an_upload_whose_process_died(cloud: IdentityCloud, guest: Person) -> None:
