@@ -51,7 +51,7 @@ class ServiceContext:
         store: the object store, for objects of services and of projects.
         others: name → state of the services opened before this one; see `service`.
         operations: those of all services, for work that is done in a user's name.
-        stopping: set when the cloud stops; answers that would never end do so then.
+        stopping: set when the services stop or move to another node; endless answers end then.
         catalog: the catalogue entries of the store and of all services.
         quotas: type of a service → the quotas that it declares.
         purge: deletes a project's data, given its id: first in the services after this one, in

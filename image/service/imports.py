@@ -75,7 +75,7 @@ class Importer:
         return await self._data.runner.write(SYSTEM, tasks.take, task_id)
 
     async def _run(self, task: TaskRow) -> None:
-        """Run a task until shutdown, when it would otherwise fail for lack of a worker."""
+        """Run a task, but cancel it when the services stop, or a lost worker would fail it."""
         async with together() as nursery:
             nursery.start_soon(cancel_when, self._data.stopping, nursery.cancel_scope)
             await self._complete(task)

@@ -150,10 +150,7 @@ class Data:
 
     @asynccontextmanager
     async def _scratch(self, image_id: str) -> AsyncIterator[str]:
-        """Yield a temporary name in the object store, and delete its data afterwards.
-
-        On cancel: the data is left for `clean` to delete.
-        """
+        """Yield a temporary name in the object store, and discard its data afterwards."""
         location = self.new_location(image_id, OWN_STORE)
         await self.runner.write(SYSTEM, locations.add, location)
         try:
@@ -212,7 +209,7 @@ class Data:
     ) -> JobData:
         """Fill a location in the state `WRITING`, then run `commit` in a transaction.
 
-        After an error, the location is deleted. On cancel: it is left for `clean` to delete.
+        On cancel, and after an error: the location is discarded; see `undoing`.
         """
         target = (location["store"], location["id"])
         size_max = min(quota_bytes, self.settings.size_bytes_max)
@@ -226,7 +223,10 @@ class Data:
 
     @asynccontextmanager
     async def undoing(self, location: LocationRow) -> AsyncIterator[None]:
-        """Delete a location if the block fails. On cancel: it is left for `clean` to delete."""
+        """Discard a location if the block fails or is cancelled.
+
+        On cancel, or while the services stop, its data is left for `clean` to delete.
+        """
         try:
             yield
         except BaseException:
@@ -236,10 +236,8 @@ class Data:
     async def _abandon(self, location: LocationRow) -> None:
         with trio.move_on_after(CLEANUP_DEADLINE_S, shield=True) as scope, suppress(DatabaseError):
             await self.runner.write(SYSTEM, uploads.abandon, location)
-            # Deleting waits for a worker, which must not delay a shutdown.
-            scope.shield = False
-            if not self.stopping.is_set():
-                await self.remove(location["image_id"])
+            scope.shield = False  # deleting waits for a worker, which must not delay a shutdown
+            await self.remove(location["image_id"])
 
     def _writing(self, location: LocationRow) -> AbstractAsyncContextManager[None]:
         def renew(tx: Transaction) -> bool:
@@ -266,12 +264,12 @@ class Data:
     async def remove(self, image_id: str = "") -> int:
         """Delete the garbage of one image, or of all; return how many locations remain.
 
-        `clean` retries what a store fails to delete, and what a cancellation leaves.
+        `clean` retries what a store fails to delete, and what a cancellation or shutdown leaves.
         """
         garbage = await self.runner.read(SYSTEM, locations.garbage, self.host, image_id)
         left, failed_stores = len(garbage), set()
         for location in garbage:
-            if location["store"] in failed_stores:
+            if location["store"] in failed_stores or self.stopping.is_set():
                 continue
             try:
                 await self._remove(location)

@@ -13,6 +13,7 @@ from atoll.sql.transaction import SYSTEM
 from atoll.world import wall_s
 from image.declaration import SERVICE
 from image.protocol import CONTAINER, Part
+from image.service import locations
 from image.service.catalog import Entry, read_catalog
 from image.settings import ImageSettings
 from image.stores.downloader import check_url
@@ -215,6 +216,25 @@ async def test_an_image_on_the_web_is_cached(admin: Person, web: WebServer) -> N
     assert (await admin.ask("GET", image["file"])).body == DATA
     await admin.do("DELETE", "/v2/cache")
     assert "answered 404" in (await admin.do("GET", image["file"], status=503)).json["message"]
+
+
+async def test_no_job_begins_while_the_service_stops(
+    cloud: IdentityCloud, admin: Person, web: WebServer
+) -> None:
+    state = cloud.apps["image"].state
+    deleted, wanted, imported = [await create(admin) for _ in range(3)]
+    for image in (deleted, wanted):
+        await upload(admin, image)
+    state.data.stopping.set()
+    await admin.do("DELETE", deleted["self"])
+    await admin.do("PUT", f"/v2/cache/{wanted['id']}", status=202)
+    method = download(web.put("disk", DATA))
+    await admin.do("POST", f"{imported['self']}/import", {"method": method}, 202)
+    assert await state.importer.run_once() == {"running": 0}
+    await state.cache.run_once()
+    (entry,) = await state.read(SYSTEM, locations.of_cache, state.data.host)
+    assert entry["state"] == locations.State.WANTED
+    assert (await state.data.clean())["removals_waiting"] == 1
 
 
 async def test_the_cache_keeps_what_is_used(

@@ -14,7 +14,7 @@ from atoll.sql.transaction import SYSTEM
 from atoll.web.operations import Operations
 from identity.service.limits import set_of_project
 from image.protocol import Part
-from image.service import uploads
+from image.service import locations, uploads
 from image.service.images import SAVING
 from tests.identity.identity_cloud import IdentityCloud, Person
 from tests.image.disk_images import DISK, converted, ova
@@ -138,6 +138,7 @@ async def test_the_duty_deletes_what_a_cancelled_upload_left(
         await data.assemble(SYSTEM, image["id"], len(DISK), store_part)
     assert scope.cancelled_caught
     assert (await guest.get(image["self"]))["status"] == "queued"
+    assert await data.runner.read(SYSTEM, locations.garbage, data.host, image["id"])
     await data.clean()
     await nothing_is_left(cloud)
 
